@@ -20,6 +20,11 @@ def visible_to(route: Route, versions: Collection[Placed]) -> set[Placed]:
     return {one for one in versions if not (route.is_limited and is_denied(one[1]))}
 
 
+def moved_into_denial(world: World, versions: Collection[Placed]) -> set[Placed]:
+    """Return the versions whose earlier paths a denial covers, since they were moved into it."""
+    return {one for one in versions if any(map(is_denied, world.model.later_paths(one[1])))}
+
+
 def require_versions(world: World, rule: str, found: set[Placed], expected: set[Placed]) -> None:
     if found != expected:
         describe = world.model.contents.describe

@@ -6,7 +6,7 @@ from typing import Final
 
 from tests.support.nodes import wait_until
 from tests.tools.folders.trees import look
-from tests.tools.product.checks import attempt, require_versions, visible_to
+from tests.tools.product.checks import attempt, moved_into_denial, require_versions, visible_to
 from tests.tools.product.laptop import PROBLEMS
 from tests.tools.product.model import (
     InvariantError,
@@ -16,7 +16,7 @@ from tests.tools.product.model import (
     versions_in,
 )
 from tests.tools.product.routes import Route
-from tests.tools.product.scripts import TOP, VAULT, is_denied, is_within
+from tests.tools.product.scripts import TOP, VAULT, is_within
 from tests.tools.product.site import PASSPHRASE
 from tests.tools.product.world import RestorePoint, World
 
@@ -52,17 +52,12 @@ def restore(world: World, route: Route, path: str, age: str = "0") -> None:
     world.cover(route.name, (), "restore")
     left_out = [one.removeprefix(f"{TOP}/") for one in reported]
     old, new, due = (visible_to(route, versions_in(seen, path)) for seen in (before, after, then))
-    # A denial also covers the earlier paths of a file that was moved into it.
-    denied_since = {
-        one
-        for one in due
-        if route.is_limited and any(map(is_denied, world.model.later_paths(one[1])))
-    }
+    hidden = moved_into_denial(world, due - new) if route.is_limited else set()
     require_versions(
         world,
         "a restored directory is not as it was",
         recoverable(world, new, left_out),
-        recoverable(world, due - (denied_since - new), left_out),
+        recoverable(world, due - hidden, left_out),
     )
     record_restore(world, path, old, new)
 

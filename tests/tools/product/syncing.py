@@ -10,7 +10,7 @@ from aeorsync.folder.watch.confirmations import POLL_INTERVAL_S
 from tests.support.restricted.programs import hold_open
 from tests.tools.folders.trees import Seen, original_of
 from tests.tools.product import guard
-from tests.tools.product.checks import require_refusal, require_versions
+from tests.tools.product.checks import moved_into_denial, require_refusal, require_versions
 from tests.tools.product.frozen import frozen_versions
 from tests.tools.product.guard import HERE, THERE
 from tests.tools.product.history_steps import recoverable
@@ -234,12 +234,14 @@ def _announced_uploads(world: World, laptop: Laptop, created: set[Placed]) -> se
 
     The manual states both cases ("Starting afresh"): purged files, which the server cannot
     recognize, and ``--direction push`` into a server that has lost most files. It also states that
-    a file returns silently if no reachable node has its bytes.
+    a file returns silently if no reachable node has its bytes, or if a denial hides its history.
     """
     output = laptop.output() if laptop.is_afresh else ""
     lacks_bytes = laptop.is_afresh and world.site.is_placed and world.site.is_cut
     if _REFILLING not in output and not lacks_bytes:
-        created = created - recoverable(world, created) if _PURGED in output else set()
+        purged = created - recoverable(world, created) if _PURGED in output else set()
+        is_limited_afresh = laptop.is_afresh and laptop.is_limited
+        created = purged | (moved_into_denial(world, created) if is_limited_afresh else set())
     world.model.uploaded_again(laptop.syncable(created))
     return hashes_of(created)
 
@@ -287,6 +289,7 @@ def _apply_to_links(world: World, laptop: Laptop, disk: Seen, partly: set[str] |
         if partly is None or any(touches(change[0], one) for one in partly)
     ]
     omitted = [path for path in world.trees[laptop.node].tree if not laptop.can_hold(path)]
+    created = {path for _, path in laptop.unsent} - {path for _, path in laptop.removed}
     for link in world.model.links:
         is_current = not world.site.is_cut and all(
             world.model.is_unchanged_since(path, laptop.synced_at) for path in link.paths
@@ -303,6 +306,8 @@ def _apply_to_links(world: World, laptop: Laptop, disk: Seen, partly: set[str] |
         for _, path in laptop.unsent:
             if kind_at(disk, path) == "file":
                 link.saved(path, laptop.name)
+        # Another file with the same name is in conflict with the linked one, and may win.
+        link.must_work &= link.is_directory or is_current or link.paths.isdisjoint(created)
         for base, path in _replaced_by_edits(laptop):
             free_paths = world.model.later_paths(path) - world.trees[laptop.node].tree.keys()
             link.outlasted(free_paths, base)
