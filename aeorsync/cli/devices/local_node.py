@@ -37,7 +37,7 @@ from aeorsync.errors import AeorError, ResponseTimeoutError, UnavailableError
 from aeorsync.remote.authority_file import load_client_trust
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.trust import trust_any_certificate
-from aeorsync.runtime import durable
+from aeorsync.runtime import clock, durable
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.system import processes, services
 from aeorsync.runtime.system.interface.processes import Signal
@@ -112,7 +112,10 @@ def running_node(url: str, *, has_service: bool, options: tuple[str, ...] = ()) 
         _log_in(url, app_directory("XDG_DATA_HOME"), process, None)
         print_remark("The node runs until this command exits.")
         yield False
-        if process.wait():
+        # A signal that arrives just before a blocking wait would not be handled until it ends.
+        while process.poll() is None:
+            clock.sleep(_POLL_INTERVAL_S)
+        if process.returncode:
             raise CommandError("the node exited with an error", _exit_code_of(process))
 
 

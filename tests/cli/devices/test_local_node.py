@@ -1,0 +1,32 @@
+"""A node that runs in the foreground of ``invite`` or ``accept`` stops with the command."""
+
+import signal
+import sys
+import threading
+import time
+from types import SimpleNamespace
+
+from aeorsync.cli.devices import local_node
+from tests.support.nodes import wait_until
+
+STAND_IN_NODE = """
+import signal, sys, time
+signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+open(sys.argv[1], "w").close()
+time.sleep(20)
+sys.exit(1)
+"""
+
+
+def test_sigterm_stops_the_node_even_if_it_does_not_interrupt_the_wait(monkeypatch, tmp_path):
+    """That happens if the signal arrives just before the wait begins, or in another thread."""
+    ready = tmp_path / "ready"
+    service = SimpleNamespace(arguments=("-c", STAND_IN_NODE, str(ready)))
+    monkeypatch.setattr(local_node.services, "program_command", lambda: [sys.executable])
+    monkeypatch.setattr(local_node, "_node_service", lambda *_: service)
+    monkeypatch.setattr(local_node, "_log_in", lambda *_: wait_until(ready.exists))
+    sender = threading.Timer(0.5, signal.raise_signal, [signal.SIGTERM])
+    with local_node.running_node("https://localhost", has_service=False):
+        began = time.monotonic()
+        sender.start()
+    assert time.monotonic() - began < 15
