@@ -61,6 +61,15 @@ def test_a_link_in_place_of_a_directory_that_was_never_uploaded_loses_nothing(
     assert not verdict.wrong, "\n".join(verdict.log)
 
 
+def test_files_return_from_the_stand_ins_that_a_backup_has_kept(
+    addresses: Addresses, base: Path
+) -> None:
+    verdict = judge(addresses, base / "world", draw(473994))
+    assert any("in place of films/report.txt" in line for line in verdict.log)
+    assert any("back from a backup" in line for line in verdict.log)
+    assert not verdict.wrong, "\n".join(verdict.log)
+
+
 # Tests of the checker
 
 PLAN = ("1", "plan.txt")

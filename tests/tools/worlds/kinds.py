@@ -579,10 +579,15 @@ def placeholders(world: World, me: Person) -> Iterator[None]:
             me.at(stand_in).write_text(" ")
     world.sync(me)
     yield
-    for path, stand_in in names.items():
-        if me.at(stand_in).exists() and me.read(stand_in) == " ":  # else it is a file by now
-            me.lose(stand_in)
-            (world.base / stand_in.rpartition("/")[2]).rename(me.at(path))
+
+    def bring_back() -> None:
+        for path, stand_in in names.items():
+            if me.at(stand_in).exists() and me.read(stand_in) == " ":  # else it is a file by now
+                me.lose(stand_in)
+                shutil.copy2(world.base / stand_in.rpartition("/")[2], me.at(path))
+
+    bring_back()
+    world.last_acts.append(bring_back)  # a backup may return the stand-ins
     world.sync(me)  # who deletes one before a pass has seen it deletes no more than its stand-in
 
 

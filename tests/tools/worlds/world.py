@@ -1,5 +1,6 @@
 """The state of one scenario (a few users with a folder each, and two nodes) and its invariants."""
 
+from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -28,6 +29,7 @@ class World:
         log: What happened, for a report.
         wrong: Failures that a fault's own checks found.
         written: The number of contents written.
+        last_acts: What has to happen once all faults have ended, before the final check.
         stack: Cleanup actions that run after the final check.
     """
 
@@ -38,6 +40,7 @@ class World:
     wrong: list[str] = field(default_factory=list)
     people: list[Person] = field(default_factory=list)
     written: int = 0
+    last_acts: list[Callable[[], None]] = field(default_factory=list)
     stack: ExitStack = field(default_factory=ExitStack)
 
     def __post_init__(self) -> None:

@@ -130,6 +130,8 @@ def play(world: World, plan: Plan) -> None:
         for disturbance in under_way.values():
             for _ in disturbance:
                 pass
+        for act in world.last_acts:
+            act()
         _quieten(world)
         world.judge()
 
