@@ -6,7 +6,7 @@ from typing import Final
 from urllib.parse import quote, urlsplit
 
 from tests.tools.folders.trees import Seen, digest, walk
-from tests.tools.product.checks import attempt, require_versions, visible_to
+from tests.tools.product.checks import attempt, renamed_denials, require_versions, visible_to
 from tests.tools.product.laptop import PRIVATE_NAME
 from tests.tools.product.model import (
     InvariantError,
@@ -163,6 +163,9 @@ def _transfer(world: World, route: Route, verb: str, source: str, target: str) -
     old = visible_to(route, versions_in(before, source))
     if verb == "copy":  # copies the version that readers see
         old = visible_to(route, versions_in(Seen(before.tree, {}, []), source))
+        copied = hashes_of(versions_in(after, target))
+        for name in renamed_denials(world) if route.is_limited else ():  # it may follow the item
+            old -= {one for one in versions_in(before, name) if one[0] not in copied}
     new = {(content, moved(path, source, target)) for content, path in old}
     found = versions_in(after, target)
     if "policies" in world.features:
