@@ -312,9 +312,20 @@ def _run_node_in_foreground(service: ServiceDefinition) -> Iterator[subprocess.P
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
     )
-    with processes.handle_signal(Signal.TERMINATE, lambda: processes.stop_child(process)):
+    is_terminated = False
+
+    def terminate() -> None:
+        nonlocal is_terminated
+        is_terminated = True
+        processes.stop_child(process)
+
+    with processes.handle_signal(Signal.TERMINATE, terminate):
         try:
             yield process
+        except AeorError, CommandError:
+            if is_terminated:  # the error only says that the node is gone
+                raise KeyboardInterrupt from None
+            raise
         finally:
             processes.stop_child(process)
             process.wait()
