@@ -87,6 +87,28 @@ def test_compaction_needs_little_free_space(
     assert {path: get(node, path) for path in kept} == kept
 
 
+@pytest.mark.starts_process
+def test_compaction_does_not_use_up_the_last_free_space(
+    node: Repository, small_disk: Path, clock: FakeClock
+) -> None:
+    kept = {f"/k{number}": random_bytes(200_000, number) for number in range(45)}
+    for number, (path, body) in enumerate(kept.items()):
+        put(node, path, body)
+        put(node, f"/gone{number}", random_bytes(180_000, 1000 + number))
+        remove(node, f"/gone{number}")
+    clock.now += GRACE_MS
+    free, append = [DiskUsage.for_folder(small_disk).free], packs.Packs.append
+
+    def measure_and_append(*arguments):
+        free.append(DiskUsage.for_folder(small_disk).free)
+        return append(*arguments)
+
+    with patch.object(packs.Packs, "append", measure_and_append):
+        assert GarbageCollector(node, clock).run(deleted=True).freed_bytes > 7 * MIB
+    assert min(free) > free[0] - 3 * MIB  # 9 MB are copied, and the database's log grows
+    assert {path: get(node, path) for path in kept} == kept
+
+
 def test_failed_write_on_a_full_disk_releases_its_space(tmp_path: Path) -> None:
     def partly(handle: int, buffers: list[bytes], at: int) -> None:
         write(handle, buffers[:1], at)
