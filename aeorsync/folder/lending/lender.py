@@ -101,7 +101,7 @@ class Lender:
             if result.state is PieceState.REFUSED:
                 self._note(piece.path, f"it is stored twice: {result.reason}")
         if pieces and not dry_run:
-            self._reclaiming.record_lending()
+            self._reclaiming.record_activity()
         if reply.data_folder != self._data_folder:
             await blocking.run(self.unlent.follow_data_folder, reply.data_folder)
             self._data_folder = reply.data_folder
@@ -158,6 +158,7 @@ class Lender:
         """Wait while a download of this size would leave little space, and lending can free some.
 
         Return whether it fits with a margin. If not, the caller must check whether it fits at all.
+        Otherwise it must not check again, because XFS briefly takes much space for growing files.
         """
         size += _SPACE_MARGIN_BYTES
         while space := await blocking.run(find_low_space, self._root, size):
@@ -169,7 +170,7 @@ class Lender:
                 await asyncio.sleep(_SPACE_POLL_S)
                 continue
             if await blocking.run(fits_by_now, self._root, size):
-                return True
+                break
             # The disk may be full of files that were downloaded, but not lent before a crash.
             try:
                 if await self._lend_newest():
@@ -179,6 +180,7 @@ class Lender:
             if not self._reclaiming.may_still_free_space():
                 return False
             await asyncio.sleep(_SPACE_POLL_S)
+        self._reclaiming.record_activity()
         return True
 
     # The ledger's list

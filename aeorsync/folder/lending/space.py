@@ -61,8 +61,8 @@ class Reclaiming:
         self._progressed_at = 0.0
         self._active_at = -math.inf
 
-    def record_lending(self) -> None:
-        """Note that the node has just been lent files."""
+    def record_activity(self) -> None:
+        """Note that files have just been lent, or that a download which will be lent goes on."""
         self._active_at = loop_time()
 
     def may_still_free_space(self) -> bool:

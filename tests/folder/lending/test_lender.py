@@ -429,7 +429,11 @@ def test_a_renamed_file_and_the_file_that_reuses_its_name_are_both_stored_once(
 
 
 @BOTH_DISKS
-@pytest.mark.parametrize("sizes", [{"film": 110 * MB}, photos(110, MB)], ids=["file", "folder"])
+@pytest.mark.parametrize(
+    "sizes",
+    [{"film": 110 * MB}, photos(110, MB), photos(6, 21 * MB)],
+    ids=["file", "folder", "large files"],
+)
 def test_more_than_the_free_space_can_arrive(
     disk: Path, server: Person, laptop: Person, sizes: dict[str, int]
 ) -> None:
