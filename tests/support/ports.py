@@ -5,15 +5,16 @@ that server is down. Free ports are therefore chosen below the ephemeral range.
 """
 
 import atexit
-import itertools
-import os
+import getpass
 import socket
+import tempfile
+from pathlib import Path
 from typing import Final
 
 _FIRST: Final = 10_000
 _COUNT: Final = 22_000
-_next = itertools.count(os.getpid() * 97)
-"""The port counter. Concurrent processes start at different offsets."""
+_COUNTER: Final = Path(tempfile.gettempdir(), f"aeorsync-test-ports-{getpass.getuser()}")
+"""Its size counts the ports of all processes, so that no two choose one before it is bound."""
 
 _UNLISTENING_SOCKET: Final = socket.socket()
 _UNLISTENING_SOCKET.bind(("127.0.0.1", 0))
@@ -25,7 +26,9 @@ REFUSING_URL: Final = f"http://127.0.0.1:{_UNLISTENING_SOCKET.getsockname()[1]}"
 def free_port() -> int:
     """Return a port that is not in use."""
     while True:
-        port = _FIRST + next(_next) % _COUNT
+        with _COUNTER.open("ab", buffering=0) as counter:
+            counter.write(b".")
+            port = _FIRST + counter.tell() % _COUNT
         try:
             socket.create_server(("127.0.0.1", port)).close()
         except OSError:
