@@ -14,7 +14,7 @@ from typing import Final
 _FIRST: Final = 10_000
 _COUNT: Final = 22_000
 _COUNTER: Final = Path(tempfile.gettempdir(), f"aeorsync-test-ports-{getpass.getuser()}")
-"""Its size counts the ports of all processes, so that no two choose one before it is bound."""
+"""A file that grows by one byte for each port, so concurrent processes choose different ports."""
 
 _UNLISTENING_SOCKET: Final = socket.socket()
 _UNLISTENING_SOCKET.bind(("127.0.0.1", 0))

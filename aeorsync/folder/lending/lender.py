@@ -157,8 +157,8 @@ class Lender:
     async def wait_for_space(self, size: int) -> bool:
         """Wait while a download of this size would leave little space, and lending can free some.
 
-        Return whether it fits with a margin. If not, the caller must check whether it fits at all.
-        Otherwise it must not check again, because XFS briefly takes much space for growing files.
+        Return True if it fits with a margin. A second check could then fail for no lasting reason,
+        since XFS briefly reserves space for growing files. After False, check if it fits at all.
         """
         size += _SPACE_MARGIN_BYTES
         while space := await blocking.run(find_low_space, self._root, size):

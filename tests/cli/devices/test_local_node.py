@@ -36,6 +36,7 @@ def test_sigterm_stops_the_node_even_if_it_does_not_interrupt_the_wait():
     with local_node.running_node("https://localhost", has_service=False):
         began = time.monotonic()
         sender.start()
+    # Leaving the block waits for the node, which would end by itself after 20 seconds.
     assert time.monotonic() - began < 15
 
 
