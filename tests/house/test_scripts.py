@@ -133,7 +133,7 @@ def test_the_default_install_can_search_pdfs_and_has_no_desktop_packages() -> No
 def test_ci_runs_the_checks_and_both_test_suites() -> None:
     commands = {
         "stage checks ./scripts/check",
-        "run_tests --windows",
+        "./scripts/test --require-prerequisites --windows",
         # Each of these commands runs the tests that the other two omit.
         'TEST_WORKERS=$(nproc) niceness=10 stage in-process run_tests "${in_process[@]}"',
         'stage real-processes run_tests "${in_process[@]/#/--ignore=}" --ignore=tests/folder',

@@ -10,16 +10,18 @@ import pytest
 from tests.support.checkout import ROOT
 
 FAKE_SCRIPT = """
-echo "$0 $*" >> calls
+echo "$0 $* $NAMESPACE" >> calls
 case "$0 $*" in $FAILING) exit 1 ;; esac
 """
+FAKE_UNSHARE = 'export NAMESPACE="$1"; shift; exec "$@"'
 STAGES = "checks in-process windows real-processes folders-on-xfs product-on-btrfs slices"
 
 
 def run_with_fakes(folder: Path, failing: str) -> tuple[int, str, list[str]]:
     """Return the exit code, the last line and the calls. Calls that match a pattern fail."""
     fakes = {f"scripts/{name}": FAKE_SCRIPT for name in ("install-all", "check", "test", "try")}
-    fakes |= {f"bin/{name}": "" for name in ("mkfs.btrfs", "mkfs.xfs", "mount")}
+    fakes |= {f"bin/{name}": "" for name in ("mkfs.btrfs", "mkfs.xfs", "mount", "ip")}
+    fakes["bin/unshare"] = FAKE_UNSHARE
     for name in ("scripts", "bin", ".ci", ".venv"):
         (folder / name).mkdir()
     for name, script in fakes.items():
@@ -41,6 +43,16 @@ def test_every_test_run_requires_its_prerequisites(tmp_path: Path) -> None:
     runs = [call.split() for call in calls if call.startswith("./scripts/test")]
     assert (code, calls[0].strip()) == (0, "./scripts/install-all")
     assert ["--require-prerequisites" in run for run in runs] == [True] * 5
+
+
+def test_linux_tests_cannot_reach_the_real_network(tmp_path: Path) -> None:
+    _, _, calls = run_with_fakes(tmp_path, "nothing")
+    online = [call.split() for call in calls if not call.endswith("--net")]
+    assert sorted(online) == [
+        ["./scripts/check"],
+        ["./scripts/install-all"],
+        ["./scripts/test", "--require-prerequisites", "--windows"],
+    ]
 
 
 @pytest.mark.parametrize(
