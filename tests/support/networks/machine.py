@@ -65,6 +65,7 @@ class Machine:
         self._switch = switch
         self._interfaces: set[str] = set()
         self._windows: list[Window] = []
+        self._interrupted: list[subprocess.Popen[str]] = []
         (home / ".logs").mkdir(parents=True, exist_ok=True)
         for program, script in _SUBSTITUTES.items():
             self.write(f".bin/{program}", f"#!/bin/sh\n{script}\n").chmod(0o755)
@@ -103,6 +104,8 @@ class Machine:
             self._init.communicate(timeout=60)
             for window in self._windows:
                 window.close()
+            for process in self._interrupted:
+                process.communicate()
 
     def unplug(self) -> None:
         """Remove the network cables, so that another machine can have the same name."""
@@ -114,15 +117,23 @@ class Machine:
     def run(self, command: str, *, code: int | None = 0) -> subprocess.CompletedProcess[str]:
         """Run a shell command, and check its exit code unless ``code`` is None."""
         is_forked = PLAIN_AEORSYNC.fullmatch(command)
-        done = subprocess.run(
+        process = subprocess.Popen(
             self._forked(command) if is_forked else self._shell(command),
             stdin=subprocess.DEVNULL,
-            capture_output=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
             cwd=programs.ROOT,
             env=None if is_forked else self.environment,
             text=True,
-            check=False,
         )
+        try:
+            stdout, stderr = process.communicate()
+        except BaseException:
+            # The test has timed out. This process must stay to await its child in the machine,
+            # because the kernel cannot end a PID namespace that contains a zombie.
+            self._interrupted.append(process)
+            raise
+        done = subprocess.CompletedProcess(process.args, process.returncode, stdout, stderr)
         output = f"{self.name}$ {command}\n{done.stdout}{done.stderr}"
         assert code in {None, done.returncode}, f"exit code {done.returncode}: {output}"
         return done
