@@ -129,8 +129,8 @@ class Machine:
         try:
             stdout, stderr = process.communicate()
         except BaseException:
-            # The test has timed out. This process must stay to await its child in the machine,
-            # because the kernel cannot end a PID namespace that contains a zombie.
+            # The test timed out or was interrupted. `process` must stay to reap its child in the
+            # machine, because the kernel cannot end a PID namespace that contains a zombie.
             self._interrupted.append(process)
             raise
         done = subprocess.CompletedProcess(process.args, process.returncode, stdout, stderr)

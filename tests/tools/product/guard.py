@@ -66,8 +66,8 @@ def require_within_limit(world: World, laptop: Laptop, disk: Seen, server: Seen)
     if laptop.system:  # a file that takes another spelling of the name replaces the old one
         names = {*map(laptop.system.fold, after.tree)}
         here = {one for one in here if laptop.system.fold(one[1]) not in names}
-    # A file that someone has both moved and edited arrives under its new path. That path was
-    # unused, or someone has moved its earlier file away.
+    # A file that someone has both moved and edited arrives under its new path. Before the sync,
+    # that path either did not exist, or held another file that someone has moved away.
     changed = {path for path, file in after.tree.items() if file != disk.tree.get(path)}
     not_moved = {path for path in disk.tree if world.model.later_paths(path) == {path}}
     arrived = changed - not_moved
