@@ -34,11 +34,14 @@ _REQUEST_BYTES: Final = 1 << 20
 _OTHER_SYSTEMS = tuple(
     f"aeorsync.runtime.system.{name}" for name in ("conformance", "macos.", "windows.")
 )
+_TRAY: Final = "aeorsync.desktop.tray"
+"""It imports Qt, which would slow down every fork. Few commands need it."""
 _LAZY_IMPORTS: Final = (
     "anyio._backends._asyncio",
     "encodings.ascii",
     "encodings.idna",
     "importlib.readers",
+    "pydantic.plugin._loader",
     "typer._adapters",
     "uvicorn.lifespan.off",
     "uvicorn.loops.uvloop",
@@ -52,9 +55,10 @@ _COLLAPSE: Final = 25
 
 
 def preload_modules() -> None:
-    """Import all modules that run on this system."""
+    """Import all modules that run on this system, except the tray."""
     for module in pkgutil.walk_packages(aeorsync.__path__, "aeorsync."):
-        if not module.name.endswith("__main__") and not module.name.startswith(_OTHER_SYSTEMS):
+        is_skipped = module.name.startswith((*_OTHER_SYSTEMS, _TRAY))
+        if not (is_skipped or module.name.endswith("__main__")):
             # The libraries of the desktop app are installed only for its own tests.
             with contextlib.suppress(ModuleNotFoundError):
                 importlib.import_module(module.name)
