@@ -139,5 +139,5 @@ def test_ci_runs_the_checks_and_both_test_suites() -> None:
         'stage real-processes run_tests "${in_process[@]/#/--ignore=}" --ignore=tests/folder',
         'stage folders-on-xfs run_tests tests/folder --basetemp="$disks/xfs/tests"',
     }
-    lines = (ROOT / ".ci/run").read_text().splitlines()
-    assert commands <= {line.partition(" > ")[0] for line in lines}
+    script = (ROOT / ".ci/run").read_text()
+    assert [command for command in commands if f"{command}\n" not in script] == []

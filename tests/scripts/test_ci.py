@@ -14,7 +14,7 @@ echo "$0 $* $NAMESPACE" >> calls
 case "$0 $*" in $FAILING) exit 1 ;; esac
 """
 FAKE_UNSHARE = 'export NAMESPACE="$1"; shift; exec "$@"'
-STAGES = "checks in-process windows real-processes folders-on-xfs product-on-btrfs slices"
+STAGES = "checks folders-on-xfs in-process product-on-btrfs real-processes slices windows"
 
 
 def run_with_fakes(folder: Path, failing: str) -> tuple[int, str, list[str]]:
