@@ -9,10 +9,19 @@ from tests.support.nodes import NodeProcess, is_active, wait_until
 from tests.support.ports import free_port
 
 
-def file_states(folder: Path) -> dict[Path, tuple[int, int]]:
+def size_and_time(path: Path) -> tuple[int, int] | None:
+    """Return None for a temporary file that is gone by now. It still counts as a write."""
+    try:
+        status = path.stat()
+    except FileNotFoundError:
+        return None
+    return status.st_size, status.st_mtime_ns
+
+
+def file_states(folder: Path) -> dict[Path, tuple[int, int] | None]:
     """Return the size and time of all files, including logs. Reading changes ``-shm`` files."""
     paths = [path for path in folder.rglob("*") if not path.name.endswith("-shm")]
-    return {path: (path.stat().st_size, path.stat().st_mtime_ns) for path in paths}
+    return {path: size_and_time(path) for path in paths}
 
 
 def await_silent_cycles(folder: Path, run_cycles: Callable[[], None]) -> None:
