@@ -14,7 +14,7 @@ echo "$0 $* $NAMESPACE" >> calls
 case "$0 $*" in $FAILING) exit 1 ;; esac
 """
 FAKE_UNSHARE = 'export NAMESPACE="$1"; shift; exec "$@"'
-STAGES = "checks folders-on-xfs in-process product-on-btrfs real-processes windows"
+STAGES = "checks folders-on-xfs in-process product-on-btrfs real-processes slices windows"
 
 
 def run_with_fakes(folder: Path, failing: str) -> tuple[int, str, list[str]]:
@@ -42,7 +42,7 @@ def test_every_test_run_requires_its_prerequisites(tmp_path: Path) -> None:
     code, _, calls = run_with_fakes(tmp_path, "nothing")
     runs = [call.split() for call in calls if call.startswith("./scripts/test")]
     assert (code, calls[0].strip()) == (0, "./scripts/install-all")
-    assert ["--require-prerequisites" in run for run in runs] == [True] * 4
+    assert ["--require-prerequisites" in run for run in runs] == [True] * 5
 
 
 def test_linux_tests_cannot_reach_the_real_network(tmp_path: Path) -> None:
