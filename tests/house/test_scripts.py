@@ -133,11 +133,14 @@ def test_the_default_install_can_search_pdfs_and_has_no_desktop_packages() -> No
 def test_ci_runs_the_checks_and_both_test_suites() -> None:
     commands = {
         "stage checks ./scripts/check",
-        "./scripts/test --require-prerequisites --windows",
+        "stage windows ./scripts/test --require-prerequisites --windows",
         # Each of these commands runs the tests that the other two omit.
         'TEST_WORKERS=$(nproc) niceness=10 stage in-process run_tests "${in_process[@]}"',
         'stage real-processes run_tests "${in_process[@]/#/--ignore=}" --ignore=tests/folder',
-        'stage folders-on-xfs run_tests tests/folder --basetemp="$disks/xfs/tests"',
+        (
+            "TEST_WORKERS=$(nproc) stage folders-on-xfs run_tests tests/folder"
+            ' --basetemp="$disks/xfs/tests"'
+        ),
     }
-    script = (ROOT / ".ci/run").read_text()
-    assert [command for command in commands if f"{command}\n" not in script] == []
+    lines = (ROOT / ".ci/run").read_text().splitlines()
+    assert commands <= {line.strip() for line in lines}
