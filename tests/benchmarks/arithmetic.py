@@ -1,6 +1,6 @@
 """Benchmark statistics: medians, spread, ratios, growth exponents and regressions.
 
-This module neither measures nor prints. `tests/scripts/test_bench_parts.py` tests it.
+This module neither measures nor prints.
 """
 
 import math
