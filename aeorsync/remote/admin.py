@@ -19,7 +19,7 @@ from aeorsync.wire.unconfirmed import Unconfirmed
 class JsonOf[Struct](dict[str, Any]):
     """The type of one of the server's structs as decoded JSON. For annotations only.
 
-    mypy checks field names and types against the struct (``tests/tools/json_types.py``). The value
+    mypy checks field names and types against the struct (``tools/json_types.py``). The value
     is the plain dict that the node sent: it keeps unknown fields and has no defaults. Use ``get``
     for a field that older nodes or AeorDB omit.
     """

@@ -18,7 +18,7 @@ from aeorsync.errors import BusyError, ConflictError, CorruptError, NotFoundErro
 from aeorsync.runtime.system import volumes
 from tests.support.hostile import HostileServer, diff_page, file_entry, link_entry
 from tests.support.loops import run
-from tests.tools.fuzz.bad_names import NAMES, Verdict
+from tools.fuzz.bad_names import NAMES, Verdict
 
 BODY = b"theirs"
 

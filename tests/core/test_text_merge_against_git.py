@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.merge_comparison import (
+from tools.merge_comparison import (
     NOTE,
     PROGRAM,
     Case,

@@ -3,9 +3,9 @@
 import random
 from pathlib import Path
 
-from tests.tools.folders.actors import Editor
-from tests.tools.folders.model import Model
-from tests.tools.folders.trees import Leaf, Seen, digest, original_of
+from tools.folders.actors import Editor
+from tools.folders.model import Model
+from tools.folders.trees import Leaf, Seen, digest, original_of
 
 A, B, C = (digest(body) for body in (b"a", b"b", b"c"))
 

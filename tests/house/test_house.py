@@ -61,7 +61,7 @@ def test_the_changelog_has_an_entry_for_the_current_version() -> None:
 
 def test_the_readme_of_the_tests_names_every_directory() -> None:
     # The subdirectories of the other directories mirror the package.
-    parents = {ROOT / "tests" / name for name in ("", "promises", "support", "tools")}
+    parents = {ROOT / name for name in ("tests", "tests/promises", "tests/support", "tools")}
     directories = {path for file in repository_files() for path in file.parents}
     names = {f"`{path.relative_to(ROOT)}/`" for path in directories if path.parent in parents}
     text = (ROOT / "tests/README.md").read_text()
@@ -71,7 +71,7 @@ def test_the_readme_of_the_tests_names_every_directory() -> None:
 @pytest.mark.parametrize("page", ["docs/internals/where-things-go.md", "tests/README.md"])
 def test_a_map_for_newcomers_names_files_that_exist(page: str) -> None:
     text = (ROOT / page).read_text()
-    named = set(re.findall(r"`((?:aeorsync|docs|tests)/[^`]+)`", text))
+    named = set(re.findall(r"`((?:aeorsync|benchmarks|docs|tests|tools)/[^`]+)`", text))
     assert len(named) > 20
     assert [path for path in named if not (ROOT / path).exists()] == []
 

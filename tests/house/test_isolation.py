@@ -8,10 +8,13 @@ import pytest
 
 from tests.support.checkout import ROOT, qualified_names, syntax_nodes
 
-TESTS = ROOT / "tests"
-SOURCES = {path.relative_to(TESTS).as_posix(): path.read_text() for path in TESTS.rglob("*.py")}
+SOURCES = {
+    path.relative_to(ROOT).as_posix(): path.read_text()
+    for directory in ("benchmarks", "tests", "tools")
+    for path in (ROOT / directory).rglob("*.py")
+}
 MAY_BE_UNSEEDED = re.compile(
-    r"benchmarks/|support/seeded\.py"
+    r"benchmarks/|tests/support/seeded\.py"
     # Without --seed, the long runs draw a seed and print it.
     r"|tools/(\w+/command|compare_sync_tools|seeded_runs)\.py"
 )

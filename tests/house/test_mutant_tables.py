@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.checkout import ROOT
-from tests.tools import mutants
+from tools import mutants
 
 ALL = mutants.load()
 

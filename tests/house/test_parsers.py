@@ -13,7 +13,7 @@ from functools import cache
 from pathlib import Path
 
 from tests.support.checkout import syntax_nodes
-from tests.tools.fuzz.parser_table import PARSERS
+from tools.fuzz.parser_table import PARSERS
 
 PACKAGE = Path(__file__).parents[2] / "aeorsync"
 NAME = re.compile(

@@ -27,7 +27,7 @@ ERRORS = {
 }
 ROUTER = Router(ENDPOINTS)
 LINKING = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
-LINKING += sorted((ROOT / "tests").rglob("*.md"))
+LINKING += sorted([*(ROOT / "tests").rglob("*.md"), *(ROOT / "tools").rglob("*.md")])
 
 
 def exists(method: str, path: str) -> bool:

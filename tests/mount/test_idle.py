@@ -5,7 +5,7 @@ import pytest
 from tests.mount.places import files_in, place_on
 from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 
 def test_changes_have_passed_between_an_idle_folder_and_an_idle_mount(tmp_path):

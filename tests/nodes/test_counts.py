@@ -19,13 +19,13 @@ from typing import Final
 import httpx
 import pytest
 
-from tests.benchmarks.folder import make_tiny
+from benchmarks.folder import make_tiny
 from tests.support.commands.machines import accept
 from tests.support.counting import Counts, Meter, await_sleeping, counted
 from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, pair, wait_until
 from tests.support.seeded import seeded_bytes
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 RECORD: Final = Path(__file__).with_name("counts.json")
 RECORD_COMMAND: Final = "TEST_RECORD=1 ./scripts/test tests/nodes/test_counts.py"

@@ -7,7 +7,7 @@ import pytest
 from tests.support.command_runner import commands_in_one_process, runner
 from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 __all__ = ["commands_in_one_process", "runner"]
 

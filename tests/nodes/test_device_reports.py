@@ -14,7 +14,7 @@ from tests.support.commands.processes import hidden_pair
 from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, Pair, wait_until
 from tests.support.patches import FAST_KDF, patched
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 
 @pytest.fixture

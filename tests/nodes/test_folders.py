@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.folders.rounds import Size, World
+from tools.folders.rounds import Size, World
 
 
 @pytest.mark.timeout(400)

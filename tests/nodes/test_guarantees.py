@@ -11,8 +11,8 @@ import pytest
 from tests.support.commands.processes import backup, put_back
 from tests.support.network import on_a_network
 from tests.support.nodes import mesh, pair, wait_until
-from tests.tools.registers.clients import Client, Notes, read_everywhere, working
-from tests.tools.registers.cluster import Cluster
+from tools.registers.clients import Client, Notes, read_everywhere, working
+from tools.registers.cluster import Cluster
 
 STRONG = {"X-Consistency": "strong", "X-Ack-Timeout": "60"}
 QUORUM = {"X-Consistency": "quorum", "X-Ack-Timeout": "30"}

@@ -8,7 +8,7 @@ from tests.support.balancer import Balancer
 from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, Pair, pair, wait_until
 from tests.support.seeded import seeded_bytes
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 HEADER = "X-AeorSync-Pin"
 

@@ -10,8 +10,8 @@ import pytest
 
 from tests.support.locales import locale
 from tests.support.nodes import NodeProcess
-from tests.tools.folders.clients import FolderProcess
-from tests.tools.folders.trees import look
+from tools.folders.clients import FolderProcess
+from tools.folders.trees import look
 
 NAMES = ("naïve.txt", "Straße/Müller.txt", "日本.txt")
 

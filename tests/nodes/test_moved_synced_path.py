@@ -16,7 +16,7 @@ from tests.support.command_runner import commands_in_one_process, runner
 from tests.support.commands.machines import Machine
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.synced_folders import SyncedFolder
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 __all__ = ["commands_in_one_process", "runner"]
 

@@ -14,7 +14,7 @@ from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, have_same_tree, pause
 from tests.support.patches import FAST_KDF, patched
 from tests.support.relay import Relay
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 AUTO = ("--tls", "auto")
 # Loopback addresses stand for those of other machines.

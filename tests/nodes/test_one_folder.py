@@ -10,7 +10,7 @@ from tests.support.advice import find_recommended_command
 from tests.support.idle import await_idle
 from tests.support.mounts import mounted
 from tests.support.nodes import NodeProcess, wait_until
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 
 def keeps(node: NodeProcess, work: Path, name: str, root: Path, path: str) -> FolderProcess:

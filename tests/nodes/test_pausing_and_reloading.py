@@ -25,7 +25,7 @@ from aeorsync.service.free_space import free_space
 from tests.support.fast_kdf import derive_keys
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.patches import FAST_KDF, patched
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 
 class Service(FolderProcess):

@@ -14,8 +14,8 @@ from tests.support.nodes import NodeProcess, Pair, have_same_tree, pair, wait_un
 from tests.support.ports import free_port
 from tests.support.relay import Relay
 from tests.support.seeded import seeded_bytes
-from tests.tools.folders.clients import FolderProcess
-from tests.tools.folders.trees import look
+from tools.folders.clients import FolderProcess
+from tools.folders.trees import look
 
 CONSOLE = "/api/console/cluster"
 

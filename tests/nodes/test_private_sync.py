@@ -24,7 +24,7 @@ from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess
 from tests.support.patches import FAST_KDF, patched
 from tests.support.terminal import Terminal
-from tests.tools.folders.trees import look
+from tools.folders.trees import look
 
 
 def test_two_devices_sync_a_private_folder_that_the_node_cannot_read(node, tmp_path):

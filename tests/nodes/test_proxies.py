@@ -24,7 +24,7 @@ from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, is_active, wait_until
 from tests.support.proxies import KINDS, documented_config, running_proxy
 from tests.support.seeded import seeded_bytes
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 COMPRESSING = {
     "nginx": (

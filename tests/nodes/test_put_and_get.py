@@ -14,7 +14,7 @@ from tests.support.commands.processes import COMMAND, Run, told
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
 from tests.support.seeded import seeded_bytes
-from tests.tools.folders.trees import look
+from tools.folders.trees import look
 
 FILM = 32_000_000
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from aeorsync.client.folder_client import FolderClient
 from tests.support.nodes import NodeProcess
 from tests.support.relay import Relay
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 
 def test_renamer_sends_nothing_per_file_even_for_a_name_that_was_used(tmp_path: Path) -> None:

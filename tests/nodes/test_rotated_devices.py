@@ -9,7 +9,7 @@ from aeorsync.config.settings import Exit
 from tests.support.idle import await_idle
 from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, wait_until
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 AUTO = ("--tls", "auto")
 

@@ -16,7 +16,7 @@ from tests.support.nodes import NodeProcess, wait_until
 from tests.support.patches import patched
 from tests.support.relay import Relay
 from tests.support.seeded import seeded_bytes
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 FILM_SIZE = 12_000_000
 SLOW_BYTES_PER_S = 200_000

@@ -12,7 +12,7 @@ from tests.support.commands.processes import seconds_until
 from tests.support.namespaces import SERVER, SERVER_LINK_LOCAL, NamespacePair
 from tests.support.nodes import NodeProcess, is_active, wait_until
 from tests.support.relay import Relay
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 
 def test_a_link_local_address_keeps_its_scope_in_every_event_loop(

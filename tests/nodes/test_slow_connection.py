@@ -11,7 +11,7 @@ from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
 from tests.support.seeded import seeded_bytes
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 FILM = 20_000_000
 RATE = 1_000_000.0

@@ -23,8 +23,8 @@ from tests.support.ports import free_port
 from tests.support.relay import Relay
 from tests.support.seeded import seeded_bytes
 from tests.support.small_disk import fill_disk, tmpfs
-from tests.tools.folders.clients import FolderProcess
-from tests.tools.folders.trees import look
+from tools.folders.clients import FolderProcess
+from tools.folders.trees import look
 
 __all__ = ["commands_in_one_process", "runner"]
 

@@ -36,7 +36,7 @@ from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
 from tests.support.small_disk import tmpfs
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 
 @pytest.fixture

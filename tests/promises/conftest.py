@@ -10,7 +10,7 @@ from aeorsync.runtime.concurrency import threads
 from tests.support.api.nodes import NodeClient, loop, run_node_with_client
 from tests.support.crews import InlineCrew
 from tests.support.repositories import memory_repository
-from tests.tools.crashes.stories import scratch
+from tools.crashes.stories import scratch
 
 __all__ = ["loop"]
 

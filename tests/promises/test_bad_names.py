@@ -23,8 +23,8 @@ from tests.support.api.nodes import NodeClient
 from tests.support.cycles import cycle
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, memory_repository
-from tests.tools.fuzz.bad_names import KEPT, NAMES, Name, Verdict
-from tests.tools.fuzz.parser_table import version
+from tools.fuzz.bad_names import KEPT, NAMES, Name, Verdict
+from tools.fuzz.parser_table import version
 
 BODY: Final = b"data"
 HEX: Final = chunk_id(BODY).hex()

@@ -14,7 +14,7 @@ from aeorsync.storage.changes.operations import delete, make_folder, rename
 from aeorsync.storage.changes.resolve import resolve
 from aeorsync.storage.repository import Repository
 from tests.support.repositories import entry_at, exchange, files, get, memory_repository, pull, put
-from tests.tools.length import TIMES
+from tools.length import TIMES
 
 PATHS = ("/a", "/b", "/d/a", "/d/b", "/d")
 Step = tuple[str, int, str, str]

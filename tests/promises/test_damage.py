@@ -27,7 +27,7 @@ from tests.support.cycles import random_bytes, remove
 from tests.support.messages import assert_mentions
 from tests.support.repositories import files, get, open_repository, put, take_snapshot
 from tests.support.seeded import seeded_bytes
-from tests.tools.length import TIMES
+from tools.length import TIMES
 
 CASES = 30 * TIMES
 _HARMLESS = {"touched"}

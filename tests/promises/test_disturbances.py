@@ -7,10 +7,10 @@ import pytest
 
 from aeorsync.runtime.concurrency import threads
 from tests.support.crews import InlineCrew
-from tests.tools.worlds.kinds import KINDS
-from tests.tools.worlds.servers import Addresses
-from tests.tools.worlds.truth import Truth
-from tests.tools.worlds.worlds import Plan, draw, judge
+from tools.worlds.kinds import KINDS
+from tools.worlds.servers import Addresses
+from tools.worlds.truth import Truth
+from tools.worlds.worlds import Plan, draw, judge
 
 
 class AtOnce(threads.ThreadWorkerPool):

@@ -10,7 +10,7 @@ from tests.support.failing_disk import SmallDisk
 from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.seeded import seeded_bytes
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 SIZE = 40_000
 

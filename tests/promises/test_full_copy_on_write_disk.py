@@ -9,7 +9,7 @@ from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.seeded import seeded_bytes
 from tests.support.small_disk import fill_flushed_disk
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 CONTENT = seeded_bytes(12_000_000)  # more than the node keeps in reserve on this disk
 

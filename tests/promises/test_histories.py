@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.folders.trees import Leaf, Seen
-from tests.tools.histories.histories import Explanation, judge
-from tests.tools.histories.steps import History, make, shorten
+from tools.folders.trees import Leaf, Seen
+from tools.histories.histories import Explanation, judge
+from tools.histories.steps import History, make, shorten
 
 KEPT = sorted((Path(__file__).parent / "histories").glob("*.json"))
 pytestmark = pytest.mark.usefixtures("one_thread")  # `./scripts/try histories` uses real threads

@@ -25,8 +25,8 @@ from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.wire.framing import Chunk, Codec
 from tests.support.hostile import HostileServer, Victim, diff_page, file_entry, link_entry
-from tests.tools.fuzz.bad_names import NAMES, Verdict
-from tests.tools.length import TIMES
+from tools.fuzz.bad_names import NAMES, Verdict
+from tools.length import TIMES
 
 BODY = b"theirs"
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.tools.product.items.running import run_items
+from tools.product.items.running import run_items
 
 
 @pytest.mark.parametrize("seed", range(4))

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import httpx
 import pytest
 
-from tests.tools.kills.load import GROUP_SIZE, OwnWriter
-from tests.tools.kills.oracle import Findings
-from tests.tools.kills.rounds import MOMENTS, Kills
+from tools.kills.load import GROUP_SIZE, OwnWriter
+from tools.kills.oracle import Findings
+from tools.kills.rounds import MOMENTS, Kills
 
 
 def test_no_acknowledged_write_is_lost_and_no_deleted_file_returns(tmp_path: Path) -> None:

@@ -17,8 +17,8 @@ from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, pair
 from tests.support.private import YEAR_MS, PrivateFolderSetup, SkewedClock, forged_paths
 from tests.support.synced_folders import RandomEditModel, tree
-from tests.tools.crashes.stories import scratch
-from tests.tools.length import TIMES
+from tools.crashes.stories import scratch
+from tools.length import TIMES
 
 SEEDS = range(TIMES)
 PATHS = ("a.txt", "b.bin", "d/c.txt", "d/e/" + "long" * 60, "d/f.bin", "g", "h", "i/j")

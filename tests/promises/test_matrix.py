@@ -41,7 +41,7 @@ from tests.support.api.access_matrix import (
     fill,
 )
 from tests.support.api.nodes import run_node_with_client
-from tests.tools.crashes.stories import scratch
+from tools.crashes.stories import scratch
 
 CASES = [
     pytest.param(method, path, row, top, id=f"{method} {path} {at}-{top}")

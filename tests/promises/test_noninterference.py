@@ -28,7 +28,7 @@ from tests.support.api.nodes import NodeClient, run_node_with_client
 from tests.support.clock import FakeClock
 from tests.support.repositories import memory_repository
 from tests.support.seeded import seeded_uuid
-from tests.tools.length import TIMES
+from tools.length import TIMES
 
 pytestmark = pytest.mark.usefixtures("one_thread")
 

@@ -6,9 +6,9 @@ from typing import Final
 
 import pytest
 
-from tests.tools.fuzz.mutations import WORDS, Mutator, nested
-from tests.tools.fuzz.parser_table import PARSERS
-from tests.tools.fuzz.parsers import MAX_INPUT, Parser, judge
+from tools.fuzz.mutations import WORDS, Mutator, nested
+from tools.fuzz.parser_table import PARSERS
+from tools.fuzz.parsers import MAX_INPUT, Parser, judge
 
 ROUNDS: Final = 60
 NAMES: Final = [parser.name for parser in PARSERS]

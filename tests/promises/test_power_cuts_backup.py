@@ -1,7 +1,7 @@
 """A backup's disk loses power or is unplugged, and unflushed writes are lost."""
 
-from tests.tools.crashes.backup import BackupStory
-from tests.tools.crashes.stories import cut_here_and_there
+from tools.crashes.backup import BackupStory
+from tools.crashes.stories import cut_here_and_there
 
 
 def test_the_last_backup_can_be_restored_and_updated_after_a_power_cut() -> None:

@@ -10,10 +10,10 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.local_writer import OpenDirectories
 from aeorsync.folder.moves.on_disk import Rename, rename_all
 from tests.support.crash_recordings import left
-from tests.tools.crashes.folder import STORIES, FolderStory
-from tests.tools.crashes.stories import cut_everywhere, cut_here_and_there, record
-from tests.tools.disk.disk import RecordedDisk
-from tests.tools.disk.model import Sync, Way
+from tools.crashes.folder import STORIES, FolderStory
+from tools.crashes.stories import cut_everywhere, cut_here_and_there, record
+from tools.disk.disk import RecordedDisk
+from tools.disk.model import Sync, Way
 
 
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)

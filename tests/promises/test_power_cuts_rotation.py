@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.crashes.refusals import Refusal
-from tests.tools.crashes.rotation import STORIES, RotationStory, of_rotation
-from tests.tools.crashes.stories import cut_here_and_there
+from tools.crashes.refusals import Refusal
+from tools.crashes.rotation import STORIES, RotationStory, of_rotation
+from tools.crashes.stories import cut_here_and_there
 
 EACH_STORY = pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
 

@@ -7,8 +7,8 @@ import pytest
 
 from aeorsync.errors import StartupError
 from aeorsync.storage.data_folder import DataFolder, open_repository
-from tests.tools.crashes.start import STORIES
-from tests.tools.crashes.stories import Story, cut_here_and_there
+from tools.crashes.start import STORIES
+from tools.crashes.stories import Story, cut_here_and_there
 
 
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)

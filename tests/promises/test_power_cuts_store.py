@@ -6,8 +6,8 @@ tests try one way, at a sample of the operations.
 
 import pytest
 
-from tests.tools.crashes.store import STORIES, StoreStory
-from tests.tools.crashes.stories import cut_here_and_there
+from tools.crashes.store import STORIES, StoreStory
+from tools.crashes.stories import cut_here_and_there
 
 
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)

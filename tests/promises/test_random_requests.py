@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.requests.walks import Walk
+from tools.requests.walks import Walk
 
 
 @pytest.mark.usefixtures("one_thread")

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.crashes import folder as crash_folder
-from tests.tools.crashes import store
-from tests.tools.crashes.folder import FolderStory
-from tests.tools.crashes.refusals import Refusal, of_folder, of_store
-from tests.tools.crashes.store import SMALL, StoreStory
+from tools.crashes import folder as crash_folder
+from tools.crashes import store
+from tools.crashes.folder import FolderStory
+from tools.crashes.refusals import Refusal, of_folder, of_store
+from tools.crashes.store import SMALL, StoreStory
 
 
 def in_turn(stories: Sequence[StoreStory | FolderStory]) -> list[object]:

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.registers.history import UNKNOWN, Request, unexplained
-from tests.tools.registers.rounds import run
+from tools.registers.history import UNKNOWN, Request, unexplained
+from tools.registers.rounds import run
 
 
 def write(value: str, began: float, ended: float = UNKNOWN) -> Request:

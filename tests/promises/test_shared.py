@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.tools.shared.rounds import Shared
+from tools.shared.rounds import Shared
 
 
 def test_three_processes_lose_and_duplicate_nothing_when_their_backends_fail(

@@ -6,8 +6,8 @@ import pytest
 
 from aeorsync.core.replication.topology import Topology
 from tests.support.virtual_loop import Loop
-from tests.tools.simulation.costs import Scenario, describe, measure_costs
-from tests.tools.simulation.lines import Lines, request_head_size
+from tools.simulation.costs import Scenario, describe, measure_costs
+from tools.simulation.lines import Lines, request_head_size
 
 
 def test_request_head_is_counted_as_http_sends_it() -> None:

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.simulation.defects import broken
-from tests.tools.simulation.running import decode, encode, make, play
+from tools.simulation.defects import broken
+from tools.simulation.running import decode, encode, make, play
 
 PUT_BACK = (
     Path(__file__).parent

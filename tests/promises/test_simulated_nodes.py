@@ -4,11 +4,11 @@ from itertools import permutations
 
 import pytest
 
-from tests.tools.simulation.defects import broken
-from tests.tools.simulation.making_whole import make_whole
-from tests.tools.simulation.mechanisms import MECHANISMS
-from tests.tools.simulation.running import decode, encode, make, play, run_whole
-from tests.tools.simulation.small import Schedule, Step
+from tools.simulation.defects import broken
+from tools.simulation.making_whole import make_whole
+from tools.simulation.mechanisms import MECHANISMS
+from tools.simulation.running import decode, encode, make, play, run_whole
+from tools.simulation.small import Schedule, Step
 
 SEEDS = (0, 1, 2, 3)
 RARE_SEEDS = (20, 25, 42)

@@ -5,10 +5,10 @@ from pathlib import Path
 import pytest
 
 from aeorsync.cluster.feed import PAGE_ITEMS
-from tests.tools.simulation.defects import broken
-from tests.tools.simulation.overtaking import LEAK
-from tests.tools.simulation.running import decode, encode, make, play
-from tests.tools.simulation.small import Schedule, Step
+from tools.simulation.defects import broken
+from tools.simulation.overtaking import LEAK
+from tools.simulation.running import decode, encode, make, play
+from tools.simulation.small import Schedule, Step
 
 OLDER_USER = (
     Path(__file__).parent / "schedules" / "a_first_sync_brings_a_user_without_a_denial.json"

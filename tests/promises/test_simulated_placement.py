@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.simulation.defects import broken
-from tests.tools.simulation.running import decode, encode, make, play
+from tools.simulation.defects import broken
+from tools.simulation.running import decode, encode, make, play
 
 SEEDS = (*range(12), 16, 23, 30, 32, 93)
 """The last five seeds reach rare states."""

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.simulation.defects import DEFECTS, broken
-from tests.tools.simulation.running import decode, encode, make, play
-from tests.tools.simulation.shrinking import shrink
+from tools.simulation.defects import DEFECTS, broken
+from tools.simulation.running import decode, encode, make, play
+from tools.simulation.shrinking import shrink
 
 STALE_DEFECT = ("AttributeError", "NameError", "TypeError")
 """Failures of a defect that no longer fits the code. Finding these proves nothing."""

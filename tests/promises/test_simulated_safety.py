@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.tools.simulation.defects import broken
-from tests.tools.simulation.running import encode, make, play
-from tests.tools.simulation.safety import LAG_S, TOO_GOOD
-from tests.tools.simulation.small import Schedule, Step
+from tools.simulation.defects import broken
+from tools.simulation.running import encode, make, play
+from tools.simulation.safety import LAG_S, TOO_GOOD
+from tools.simulation.small import Schedule, Step
 
 PHOTOS: list[Step] = [("put", 1, f"/d/{number}", number) for number in range(6)]
 SCENES: dict[str, list[Step]] = {

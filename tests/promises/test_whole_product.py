@@ -8,11 +8,11 @@ import pytest
 from tests.support import slices
 from tests.support.command_runner import CommandRunner, runner
 from tests.support.mounted import skip_without_fuse
-from tests.tools.folders.trees import Leaf, Seen
-from tests.tools.product.drawing import draw_features
-from tests.tools.product.model import ContentRegistry, Model, PublicLink
-from tests.tools.product.running import RunResult, coverage_table, run_script, run_seed
-from tests.tools.product.scripts import (
+from tools.folders.trees import Leaf, Seen
+from tools.product.drawing import draw_features
+from tools.product.model import ContentRegistry, Model, PublicLink
+from tools.product.running import RunResult, coverage_table, run_script, run_seed
+from tools.product.scripts import (
     BACKUP_SEED_OFFSET,
     DESKTOP_FEATURES,
     FIRST_DESKTOP_SEED,

@@ -8,7 +8,7 @@ from blake3 import blake3
 
 from tests.support import second_reader
 from tests.support.nodes import NodeProcess
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 SAMPLE = Path(__file__).with_name("private-1.aeorsync-export")
 PASSPHRASE = "grüne Wiese"

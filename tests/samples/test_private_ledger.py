@@ -13,7 +13,7 @@ from tests.support import second_reader
 from tests.support.nodes import NodeProcess
 from tests.support.samples import Sample, of_kind
 from tests.support.synced_folders import tree
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 pytestmark = of_kind("private")
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools import mutants
+from tools import mutants
 
 ROOT = Path(__file__).parents[2]
 SUMS = "def larger(a, b):\n    return max(a, b)\n"
@@ -37,13 +37,13 @@ tests = ["tests/sums/test_sums.py"]
 def run(root: Path, table: str, *words: str) -> subprocess.CompletedProcess[str]:
     """Run the script in a tree of one function and one test."""
     assert all((ROOT / name).exists() for name in (*mutants.COPIED, *mutants.COPIED_FILES))
-    for name in (*mutants.COPIED, "tests/sums", "tests/mutants", "tests/tools"):
+    for name in (*mutants.COPIED, "tests/sums", "tests/mutants"):
         (root / name).mkdir()
     files = dict.fromkeys((*mutants.COPIED_FILES, "aeorsync/__init__.py"), "")
     files |= {"aeorsync/sums.py": SUMS, "tests/sums/test_sums.py": TEST}
     for name, text in (files | {"tests/mutants/some.toml": table}).items():
         (root / name).write_text(text)
-    copy = shutil.copy(ROOT / "tests/tools/mutants.py", root / "tests/tools")
+    copy = shutil.copy(ROOT / "tools/mutants.py", root / "tools")
     plugins = {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_PLUGINS": "pytest_timeout"}
     return subprocess.run(
         [sys.executable, copy, *words],

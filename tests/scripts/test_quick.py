@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.quick import TESTS, is_collected
-from tests.tools.install_options import install_options
+from tools.install_options import install_options
 
 ROOT = TESTS.parent
 FILES = [path for path in TESTS.rglob("test_*.py") if is_collected(path)]

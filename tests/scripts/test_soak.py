@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.tools.soak.run import Run, Settings
+from tools.soak.run import Run, Settings
 
 
 @pytest.mark.timeout(400)

@@ -5,10 +5,10 @@ import math
 
 import pytest
 
-from tests.tools.soak.figures import Latencies, Life, slope
-from tests.tools.soak.oracle import Content, Oracle, Sent, Token
-from tests.tools.soak.report import as_markdown, as_text
-from tests.tools.soak.streams import Hearer
+from tools.soak.figures import Latencies, Life, slope
+from tools.soak.oracle import Content, Oracle, Sent, Token
+from tools.soak.report import as_markdown, as_text
+from tools.soak.streams import Hearer
 
 PATH = "/load/a"
 HERE, THERE = 0, 1

@@ -11,7 +11,7 @@ import pytest
 from tests.support.wine import WINE_VARIABLE
 
 ROOT = Path(__file__).parents[2]
-TOOLS = "tests/tools/windows"
+TOOLS = "tools/windows"
 
 FAKE_ISOLATE = """
 case $* in

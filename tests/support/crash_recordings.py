@@ -2,9 +2,9 @@
 
 from random import Random
 
-from tests.tools.disk.disk import RecordedDisk
-from tests.tools.disk.model import Cutter, State, Way
-from tests.tools.disk.recording import walk
+from tools.disk.disk import RecordedDisk
+from tools.disk.model import Cutter, State, Way
+from tools.disk.recording import walk
 
 
 def left(disk: RecordedDisk, way: Way, seed: int = 0) -> dict[str, bytes]:

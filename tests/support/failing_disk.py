@@ -6,7 +6,7 @@ from pathlib import Path
 
 from tests.support.nodes import NodeProcess
 from tests.support.small_disk import fill_disk
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 
 class SmallDisk:

@@ -24,7 +24,7 @@ from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.storage.repository import Repository
 from tests.support.api.nodes import RunningNode, running
 from tests.support.repositories import open_repository
-from tests.tools.simulation import cluster
+from tools.simulation import cluster
 
 Hook = Callable[[str, bool], Awaitable[None] | None]
 """Called before each request (False) and after its response (True). It may raise."""

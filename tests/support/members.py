@@ -8,7 +8,7 @@ from typing import Any
 from aeorsync.core.paths import from_key
 from aeorsync.runtime.concurrency import threads
 from tests.support.crews import InlineCrew
-from tests.tools.simulation.cluster import RETENTION_S, Cluster, Sim
+from tools.simulation.cluster import RETENTION_S, Cluster, Sim
 
 AGE_MS = RETENTION_S * 1000 + 1000
 

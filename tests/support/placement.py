@@ -6,7 +6,7 @@ from aeorsync.storage.maintenance.droppable_files import DroppableFiles
 from aeorsync.storage.store.base import EVICTION_PERMIT
 from aeorsync.wire.holdings import HeldFile
 from tests.support.repositories import put
-from tests.tools.simulation.placed import FOLDER, Placed, PlacedNode
+from tools.simulation.placed import FOLDER, Placed, PlacedNode
 
 
 class Story:

@@ -23,7 +23,7 @@ from tests.support.networks import NO_MULTICAST
 from tests.support.nodes import NodeProcess, wait_until
 
 WINE_VARIABLE: Final = "TEST_WINE"
-WINDOWS_PYTHON: Final = "3.14"  # see tests/tools/windows/install
+WINDOWS_PYTHON: Final = "3.14"  # see tools/windows/install
 PYTHON: Final = r"C:\python\python.exe"
 AEORSYNC: Final = r"C:\python\Scripts\aeorsync.exe"
 

@@ -10,7 +10,7 @@ from aeorsync.config.settings import Exit
 from tests.support.commands.private_folders import fill
 from tests.support.commands.processes import told
 from tests.support.ports import REFUSING_URL
-from tests.tools.folders.trees import look
+from tools.folders.trees import look
 
 
 def passphrase_names(run, root, **how):

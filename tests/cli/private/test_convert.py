@@ -19,7 +19,7 @@ from tests.support.idle import await_idle
 from tests.support.library.private_folders import contents
 from tests.support.nodes import pair
 from tests.support.seeded import seeded_bytes
-from tests.tools.folders.trees import look
+from tools.folders.trees import look
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ from tests.support.commands.processes import told
 from tests.support.library.private_folders import chunks_of, contents, hidden, plant
 from tests.support.messages import assert_mentions
 from tests.support.relay import Relay
-from tests.tools.folders.trees import look
+from tools.folders.trees import look
 
 
 @pytest.fixture

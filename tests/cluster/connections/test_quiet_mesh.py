@@ -18,11 +18,11 @@ from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.wire.peers import PeerSettings
 from tests.support.virtual_loop import Loop
-from tests.tools.simulation.acts import commit
-from tests.tools.simulation.running import run_complete_nodes
-from tests.tools.simulation.small import Schedule
-from tests.tools.simulation.steps import STEPS
-from tests.tools.simulation.whole import Whole
+from tools.simulation.acts import commit
+from tools.simulation.running import run_complete_nodes
+from tools.simulation.small import Schedule
+from tools.simulation.steps import STEPS
+from tools.simulation.whole import Whole
 
 pytestmark = pytest.mark.usefixtures("real_time")  # the simulation has its own virtual time
 MONTH_S = 30 * 86_400

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.members import opened
-from tests.tools.simulation.cluster import Cluster
+from tools.simulation.cluster import Cluster
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from aeorsync.core.paths import join
 from aeorsync.storage.changes.operations import FileState, put_file
 from tests.support.loops import run
 from tests.support.members import AGE_MS, nodes, opened, perform, rounds, tombstones
-from tests.tools.simulation.cluster import PARTS, PATHS, Cluster, Sim
+from tools.simulation.cluster import PARTS, PATHS, Cluster, Sim
 
 ONLY_A: dict[str, Any] = {"sync_paths": ("/a",)}
 ENOUGH = 6

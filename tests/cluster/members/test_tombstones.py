@@ -14,7 +14,7 @@ from aeorsync.storage.records.members import ACKS
 from tests.support.loops import run
 from tests.support.members import AGE_MS, nodes, opened, perform, rounds, tombstones
 from tests.support.repositories import put
-from tests.tools.simulation.cluster import PARTS, PATHS, Cluster
+from tools.simulation.cluster import PARTS, PATHS, Cluster
 
 NODES = st.integers(0, 4)
 STEPS = st.lists(

@@ -17,10 +17,10 @@ from aeorsync.storage.records.json_records import RecordStore
 from aeorsync.wire.peers import PeerSettings
 from tests.support.cycles import random_bytes
 from tests.support.repositories import get
-from tests.tools.simulation.acts import commit
-from tests.tools.simulation.running import run_complete_nodes
-from tests.tools.simulation.small import Schedule
-from tests.tools.simulation.whole import Whole
+from tools.simulation.acts import commit
+from tools.simulation.running import run_complete_nodes
+from tools.simulation.small import Schedule
+from tools.simulation.whole import Whole
 
 RATE = 500_000  # bytes per second
 VIDEO = random_bytes(16_000_000)

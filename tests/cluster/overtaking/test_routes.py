@@ -28,7 +28,7 @@ from tests.cluster.overtaking.pair import (
 from tests.support.repositories import entry_at
 from tests.support.seeded import seeded_bytes
 from tests.support.small_disk import FakeStorageSpace
-from tests.tools.simulation.running import run_complete_nodes
+from tools.simulation.running import run_complete_nodes
 
 pytestmark = pytest.mark.usefixtures("real_time")  # the simulation has its own virtual time
 

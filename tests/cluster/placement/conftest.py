@@ -6,9 +6,9 @@ import pytest
 
 from tests.support.loops import call_test
 from tests.support.placement import Story
-from tests.tools.simulation.placed import Placed
-from tests.tools.simulation.running import act
-from tests.tools.simulation.small import Schedule
+from tools.simulation.placed import Placed
+from tools.simulation.running import act
+from tools.simulation.small import Schedule
 
 
 @pytest.fixture

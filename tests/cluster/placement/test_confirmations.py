@@ -25,10 +25,10 @@ from tests.cluster.pairs import put_each
 from tests.support.clock import FakeClock
 from tests.support.placement import Story
 from tests.support.repositories import put
-from tests.tools.simulation.placed import FOLDER, PLACED, ZONES, Placed, PlacedNode
-from tests.tools.simulation.running import act
-from tests.tools.simulation.small import Schedule
-from tests.tools.simulation.steps import STEPS
+from tools.simulation.placed import FOLDER, PLACED, ZONES, Placed, PlacedNode
+from tools.simulation.running import act
+from tools.simulation.small import Schedule
+from tools.simulation.steps import STEPS
 
 
 async def test_surplus_copy_is_dropped_once_all_holders_confirm_it(it: Story) -> None:

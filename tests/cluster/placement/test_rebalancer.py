@@ -22,7 +22,7 @@ from aeorsync.storage.snapshots import snapshots
 from tests.support.clock import FakeClock
 from tests.support.placement import Story
 from tests.support.repositories import memory_repository, put
-from tests.tools.simulation.placed import FOLDER, PlacedNode
+from tools.simulation.placed import FOLDER, PlacedNode
 
 
 async def test_files_are_fetched_again_when_the_copy_limit_is_removed(it: Story) -> None:

@@ -8,8 +8,8 @@ from aeorsync.core.versions import Content
 from tests.support.placement import Story
 from tests.support.repositories import put
 from tests.support.seeded import seeded_bytes
-from tests.tools.simulation.disk import LimitedSpace
-from tests.tools.simulation.placed import REPLACE_S, PlacedNode
+from tools.simulation.disk import LimitedSpace
+from tools.simulation.placed import REPLACE_S, PlacedNode
 
 
 def idle_node(it: Story) -> PlacedNode:

@@ -27,7 +27,7 @@ from tests.support.rotations import (
     SENDER,
     known_nodes,
 )
-from tests.tools.crashes.rotation import STORIES
+from tools.crashes.rotation import STORIES
 
 (FOLLOWING,) = (story for story in STORIES if story.name == "rotation notice")
 

@@ -11,7 +11,7 @@ from aeorsync.core.replication.peer_state import (
     estimate_peer_clock,
     next_state,
 )
-from tests.tools.generated_docs import render_state_diagram
+from tools.generated_docs import render_state_diagram
 
 DISCONNECTED, HONEYMOON, ACTIVE, PAUSED = ConnectionState
 

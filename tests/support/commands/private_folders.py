@@ -3,7 +3,7 @@
 from random import Random
 
 from tests.support.patches import FAST_KDF, patched
-from tests.tools.folders.clients import FolderProcess
+from tools.folders.clients import FolderProcess
 
 
 def fill(folder, size=300_000):

@@ -1,0 +1,1 @@
+"""The program behind scripts/bench; a package, so that no installed one takes its name."""

@@ -1,0 +1,53 @@
+"""Steps that make a client lose its synced state.
+
+`syncing` then checks that the next sync does not restore files that others have deleted.
+"""
+
+from collections.abc import Callable
+from typing import Final
+
+from tools.product import syncing
+from tools.product.laptop import Laptop
+from tools.product.model import versions_in
+from tools.product.scripts import IGNORE_FILE, SECRET_NAME, parent_of
+from tools.product.world import World
+
+
+def forget(world: World, laptop: Laptop) -> None:
+    if laptop.is_paused:
+        return
+    _start_afresh(world, laptop, lambda: laptop.account.require("sync", "forget", laptop.root))
+
+
+def lose_ledger(world: World, laptop: Laptop) -> None:
+    _start_afresh(world, laptop, laptop.delete_ledger)
+
+
+def _start_afresh(world: World, laptop: Laptop, drop_records: Callable[[], object]) -> None:
+    if laptop.record() is None:
+        return
+    with laptop.stopped():
+        drop_records()
+    # What the owner has deleted, renamed or replaced since the last sync now looks like a file
+    # that has not been downloaded yet.
+    laptop.removed, laptop.pending, laptop.chmods, laptop.released = set(), [], {}, None
+    laptop.is_afresh = True
+    world.model.modes.clear()
+    disk = laptop.tree()
+    laptop.unrecorded = frozenset(versions_in(disk))
+    laptop.former = set()
+    for content, path in versions_in(disk):
+        # The manual states that withheld files lose their protection.
+        if path.endswith(SECRET_NAME) and f"{parent_of(path)}/{IGNORE_FILE}" not in disk.tree:
+            world.model.secrets.pop(content, None)
+    world.history.add(("afresh", ""))
+
+
+def sync_with(world: World, laptop: Laptop, *options: str) -> None:
+    """Sync once with non-default options, such as ``--direction pull``."""
+    with laptop.stopped():
+        syncing.run_with(world, laptop, options)
+    world.history.add(("afresh", ""))
+
+
+STEPS: Final = {"forget": forget, "lose-ledger": lose_ledger, "sync-with": sync_with}
