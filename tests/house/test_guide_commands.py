@@ -38,10 +38,10 @@ def texts_that_tests_follow() -> dict[Path, set[str]]:
         if (file := ROOT / "docs" / str(path)) in texts:
             [first_block, *_] = re.findall(r"\n\n(?:    .*\n)+", section(heading, file.name))
             texts[file].add(first_block)
-    # tests/nodes/test_readme_examples.py
+    # tests/nodes/documentation/test_readme_examples.py
     lines = "".join(f"$ {command}\n" for command, _ in examples(README.read_text()))
     texts[README].add(f"```\n{lines}```")
-    # tests/nodes/test_protocol_examples.py
+    # tests/nodes/documentation/test_protocol_examples.py
     tutorial = GUIDE / "write-a-client.md"
     lines = "".join(f"$ {command}\n" for command, _ in examples(tutorial.read_text()))
     texts[tutorial].add(f"```\n{lines}```")

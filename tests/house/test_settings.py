@@ -60,4 +60,4 @@ def names_missing_from(test_file: str, settings) -> list[str]:
 def test_the_tests_that_try_every_setting_have_a_value_for_each() -> None:
     with_flags = [setting for setting in SETTINGS if setting.flags]
     assert names_missing_from("tests/cli/test_main.py", with_flags) == []
-    assert names_missing_from("tests/nodes/test_service.py", SETTINGS) == []
+    assert names_missing_from("tests/nodes/setup/test_service.py", SETTINGS) == []

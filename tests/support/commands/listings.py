@@ -37,7 +37,7 @@ NOT_LISTINGS = re.compile(
     r"|users) (?!at-risk|authority|diff|diverged|list|path|show|status)"
     # This writes test files and uses no server; tests/cli/test_check_system.py runs it.
     r"|check-system\b"
-    r"|notify\b"  # tests/nodes/test_notifications.py runs it
+    r"|notify\b"  # tests/nodes/cluster/test_notifications.py runs it
     r"|backup\b"  # tests/cli/admin/test_backup.py runs it
     r"|help all\b"  # tests/cli/test_main.py runs it
     # These run until they are stopped, open a browser, or need a stopped node.

@@ -15,7 +15,7 @@ from tests.support.backups import back_up, read_files, write_files
 from tests.support.nodes import NodeProcess, is_active, root_of, wait_until
 from tests.support.ports import free_port
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 SERVICES: dict[str, Any] = yaml.safe_load((ROOT / "compose.yaml").read_text())["services"]
 
 

@@ -19,7 +19,7 @@ from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import REFUSING_URL, free_port
 from tests.support.postgres import running_postgres
 
-UNITS = Path(__file__).parents[2] / "systemd"
+UNITS = Path(__file__).parents[3] / "systemd"
 NODE, FOLDERS = UNITS / "aeorsync.service", UNITS / "aeorsync-sync.service"
 
 

@@ -15,7 +15,7 @@ import pytest
 from tests.support.commands.protocol_examples import Shell, examples
 from tests.support.nodes import NodeProcess, pair
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).parents[3] / "docs"
 PAGES = [*sorted(DOCS.glob("reference/protocol/*.md")), DOCS / "guide/write-a-client.md"]
 
 

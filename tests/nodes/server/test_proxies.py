@@ -211,7 +211,7 @@ class _Starting(http.server.BaseHTTPRequestHandler):
 def test_proxy_hides_a_starting_process_while_another_one_is_ready(
     node: NodeProcess, folder: Path
 ) -> None:
-    text = (Path(__file__).parents[2] / "docs/reference/shared-store.md").read_text()
+    text = (Path(__file__).parents[3] / "docs/reference/shared-store.md").read_text()
     site = text.partition("```nginx\n")[2].partition("```")[0]
     certificate = "ssl_certificate /etc/ssl/files.example.crt;"
     certificate += "ssl_certificate_key /etc/ssl/files.example.key;"

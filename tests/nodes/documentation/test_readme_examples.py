@@ -20,7 +20,7 @@ from tests.support.nodes import wait_until
 from tests.support.ports import free_port
 from tests.support.terminal import Terminal
 
-README = (Path(__file__).parents[2] / "README.md").read_text()
+README = (Path(__file__).parents[3] / "README.md").read_text()
 
 
 class Session:

@@ -183,8 +183,8 @@ def test_database_and_bucket_use_tls_with_certificate_verification(
 # Ceph's S3 gateway, as used in real deployments
 
 
-GATEWAY = Path(__file__).parents[1] / "support/s3-gateway"
-HOME = Path(__file__).parents[2] / ".venv/s3-gateway"
+GATEWAY = Path(__file__).parents[3] / "tests/support/s3-gateway"
+HOME = Path(__file__).parents[3] / ".venv/s3-gateway"
 GATEWAY_KEYS = {"AWS_ACCESS_KEY_ID": "testkey", "AWS_SECRET_ACCESS_KEY": "testsecret12345"}
 
 
