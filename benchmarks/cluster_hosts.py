@@ -13,9 +13,9 @@ from pathlib import Path
 from benchmarks.idle_sync import version_environment
 from benchmarks.measuring import WrongError, connect, headers_of, scaled
 from benchmarks.other_tools import Peer, SyncthingDaemon
-from tests.support.network import Network, Traffic, address
-from tests.support.nodes import NodeProcess, is_active, wait_until
-from tests.support.ports import free_port
+from tests.support.loopback.ports import free_port
+from tests.support.networks.network import Network, Traffic, address
+from tests.support.nodes.processes import NodeProcess, is_active, wait_until
 
 WRITER = 0
 """The number of the host that writes every file."""

@@ -26,7 +26,7 @@ from benchmarks.cluster_hosts import (
     large_content,
 )
 from benchmarks.measuring import Figures, WrongError
-from tests.support.network import on_a_network
+from tests.support.networks.network import on_a_network
 
 SIZE = 6
 THIS_VERSION = "nodes"

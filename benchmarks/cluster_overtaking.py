@@ -21,8 +21,8 @@ from benchmarks.idle_sync import version_environment
 from benchmarks.measuring import Figures, WrongError, connect, scaled
 from benchmarks.our_tools import until
 from benchmarks.slow_relay import SlowRelay
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.ports import REFUSING_URL, free_port
+from tests.support.loopback.ports import REFUSING_URL, free_port
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 ROUTES = ("pull", "push", "first-sync")
 _ROUND_TRIP_S = 0.06

@@ -17,8 +17,8 @@ from typing import NamedTuple
 from benchmarks import recording
 from benchmarks.cluster_hosts import WRITER, Meter, NodeCluster, large_content, total_sent
 from benchmarks.measuring import Figures, cpu_seconds, scaled
-from tests.support.network import on_a_network
-from tests.support.nodes import NodeProcess
+from tests.support.networks.network import on_a_network
+from tests.support.nodes.processes import NodeProcess
 
 USUAL_SIZES = (3, 6, 12, 25)
 _HALF_MINUTE_S = 30

@@ -53,7 +53,7 @@ from benchmarks.stages import STAGES_WORKS
 from benchmarks.terabytes import TERABYTE_WORKS
 from benchmarks.timeline import TIMELINE_WORKS
 from benchmarks.transfers import TRANSFER_WORKS
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 WORKS: dict[str, Callable[[Path, Figures], None]] = {
     **NODE_WORKS,

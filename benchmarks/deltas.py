@@ -21,7 +21,7 @@ from benchmarks.measuring import (
     root_of,
     wait_until,
 )
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
 from tools.folders.clients import FolderProcess
 
 MIB = 1 << 20

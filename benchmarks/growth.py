@@ -45,7 +45,7 @@ from benchmarks.measuring import (
 )
 from benchmarks.our_tools import Line, until
 from benchmarks.recording import digits, markdown
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
 
 FILE_BYTES = 1024
 CHANGES = (1, 10, 100, 1000)

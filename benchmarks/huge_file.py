@@ -26,9 +26,9 @@ from typing import Final
 from benchmarks import measuring
 from benchmarks.folder import MIB, client, make_big
 from benchmarks.measuring import Figures, NodeProcess, WrongError
-from tests.support.nodes import is_active, root_of, wait_until
-from tests.support.patches import patched
-from tests.support.ports import free_port
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.processes import is_active, root_of, wait_until
+from tests.support.processes.patches import patched
 from tools.folders.clients import FolderProcess
 
 MAX_PEAK_MIB: Final = 300

@@ -35,7 +35,7 @@ from benchmarks.idle_sync import (
 )
 from benchmarks.measuring import Figures, NodeProcess, WrongError
 from benchmarks.our_tools import Line, until
-from tests.support.namespaces import isolate_thread
+from tests.support.networks.namespaces import isolate_thread
 from tools.folders.clients import FolderProcess
 
 _SETTLE_S: Final = 30

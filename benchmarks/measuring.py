@@ -16,7 +16,13 @@ import aiohttp
 from rich.console import Console
 from rich.table import Table
 
-from tests.support.nodes import NodeFailedError, NodeProcess, is_active, root_of, wait_until
+from tests.support.nodes.processes import (
+    NodeFailedError,
+    NodeProcess,
+    is_active,
+    root_of,
+    wait_until,
+)
 
 GIB = 1 << 30
 CLIENTS = 32

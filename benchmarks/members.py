@@ -23,7 +23,7 @@ from aeorsync.storage.store.embedded import EmbeddedStore
 from benchmarks import web_servers
 from benchmarks.folder import run
 from benchmarks.measuring import Figures, NodeProcess, cpu_seconds, scaled
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
 from tools.folders.clients import FolderProcess
 
 ALBUMS = 500

@@ -42,9 +42,9 @@ from benchmarks.measuring import (
     scaled,
 )
 from benchmarks.recording import ROOT, markdown
-from tests.support.mounted import MountProcess
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.relay import Relay
+from tests.support.folders.mounted import MountProcess
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 TREE_FILES: Final = 10_000
 SEQUENTIAL_BYTES: Final = 500_000_000

@@ -28,7 +28,7 @@ from xml.etree import ElementTree as ET
 
 from benchmarks.measuring import WrongError
 from benchmarks.our_tools import until
-from tests.support.ports import free_port
+from tests.support.loopback.ports import free_port
 
 QUIET = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
 

@@ -27,8 +27,8 @@ from benchmarks.comparison_workloads import GROUPS
 from benchmarks.measuring import Figures, WrongError, wait_until
 from benchmarks.other_tools import Peer, SyncthingDaemon
 from benchmarks.our_tools import TOP, until
-from tests.support.network import Network, address, on_a_network
-from tests.support.nodes import NodeProcess
+from tests.support.networks.network import Network, address, on_a_network
+from tests.support.nodes.processes import NodeProcess
 
 _NODE = 0
 _COMPUTERS = {"sender": 1, "receiver": 2}

@@ -9,7 +9,7 @@ from benchmarks import measuring
 from benchmarks.deltas import counted
 from benchmarks.folder import MIB, Run, client, make_big, make_small, run, same, settled
 from benchmarks.measuring import Figures, NodeProcess, WrongError
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
 from tools.folders.clients import FolderProcess
 
 WAYS = ("private", "plain")

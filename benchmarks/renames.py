@@ -23,7 +23,7 @@ from benchmarks.cluster import ask
 from benchmarks.deltas import put
 from benchmarks.folder import make_tiny, run
 from benchmarks.measuring import Figures, NodeProcess, cpu_seconds, wait_until
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
 from tools.folders.clients import FolderProcess
 
 _MAX_RATIO: Final = 1.5

@@ -32,7 +32,7 @@ from benchmarks.measuring import (
 )
 from benchmarks.our_tools import Line
 from benchmarks.shared_store import PUTS, rate
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 from tools.shared.site import KEYS, SIZE, Site
 
 SHAPE = "wide"

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from benchmarks.measuring import NodeProcess, process_seconds
 from benchmarks.other_tools import QUIET, wait_for
-from tests.support.ports import free_port
+from tests.support.loopback.ports import free_port
 
 NGINX = """
 daemon off;

@@ -16,16 +16,19 @@ import structlog
 from hypothesis import Phase, settings
 
 from aeorsync.runtime import log, resources
-from tests.support import loops, processes, seeded, slices
+from tests.support import seeded
+from tests.support.folders import slices
 from tests.support.networks import NO_MULTICAST
-from tests.support.time_fixtures import real_time, virtual_time
+from tests.support.processes import forking
+from tests.support.timing import loops
+from tests.support.timing.time_fixtures import real_time, virtual_time
 
 __all__ = ["real_time", "virtual_time"]
 
 pytest_plugins = [
-    "tests.support.module_times",
-    "tests.support.prerequisites",
-    "tests.support.quick",
+    "tests.support.plugins.module_times",
+    "tests.support.plugins.prerequisites",
+    "tests.support.plugins.quick",
 ]
 
 # Failed assertions in shared code show their values, as those in tests do.
@@ -143,7 +146,7 @@ def _signals_are_heard() -> None:
 def _our_processes_start_at_once(
     _no_logins_of_whoever_runs_this: None, _signals_are_heard: None
 ) -> Iterator[None]:
-    with processes.using_fork_server():
+    with forking.using_fork_server():
         yield
 
 

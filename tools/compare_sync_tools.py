@@ -27,7 +27,7 @@ from typing import Any
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime import blocking
-from tests.support.hosts import Host
+from tests.support.nodes.hosts import Host
 from tools.folders.trees import Tree, differences, walk
 
 NAMES = ("a.txt", "b", "ç.md", "with space", ".hidden", "UPPER")

@@ -18,7 +18,7 @@ from rich.panel import Panel
 from rich.progress import track
 from rich.table import Table
 
-from tests.support.nodes import NodeProcess, is_active, root_of, wait_until
+from tests.support.nodes.processes import NodeProcess, is_active, root_of, wait_until
 
 console = Console(highlight=False)
 WORKERS = 8

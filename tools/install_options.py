@@ -60,7 +60,7 @@ def loaded_by_pytest(path: Path) -> list[Path]:
 
 
 def with_imports(files: Iterable[Path]) -> list[str]:
-    """Return the source of the files that exist, and of all that they import from `OWN_PACKAGES`."""
+    """Return the source of the files that exist, and of all that they import of our test code."""
     sources: dict[Path, str] = {}
     pending = list(files)
     while pending:

@@ -9,8 +9,8 @@ from urllib.parse import quote
 import pytest
 from playwright.sync_api import Browser, ViewportSize, expect
 
-from tests.support import browser as browsers
-from tests.support.nodes import NodeProcess
+from tests.support.console import browser as browsers
+from tests.support.nodes.processes import NodeProcess
 
 IMAGES = Path(__file__).parents[1] / "docs/images"
 

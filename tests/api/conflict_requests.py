@@ -6,7 +6,7 @@ from typing import Any
 import httpx
 
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import put
+from tests.support.storage.repositories import put
 
 
 def create_conflict(

@@ -14,7 +14,6 @@ import pytest
 
 from tests.api.api_requests import assert_no_commits, put_files, put_symlink, snapshot
 from tests.api.streams import ServedNode, serve_node
-from tests.support import repositories
 from tests.support.api.nodes import (
     NodeClient,
     RunningNode,
@@ -23,9 +22,10 @@ from tests.support.api.nodes import (
     run_node_with_client,
     running,
 )
-from tests.support.postgres import PostgresServer, running_postgres
-from tests.support.prerequisites import DOES_NOT_APPLY
-from tests.support.shared_stores import SharedStores
+from tests.support.plugins.prerequisites import DOES_NOT_APPLY
+from tests.support.storage import repositories
+from tests.support.storage.postgres import PostgresServer, running_postgres
+from tests.support.storage.shared_stores import SharedStores
 
 __all__ = ["loop"]
 

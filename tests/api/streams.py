@@ -13,7 +13,7 @@ import httpx
 import uvicorn
 
 from aeorsync.storage.repository import Repository
-from tests.support.loops import until
+from tests.support.timing.loops import until
 
 if TYPE_CHECKING:
     from tests.support.api.nodes import RunningNode

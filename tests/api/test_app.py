@@ -17,7 +17,7 @@ from aeorsync.errors import BadRequestError, CorruptError, UnavailableError
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire import limits
 from tests.support.api.nodes import NodeClient, client_of
-from tests.support.clock import FakeClock
+from tests.support.timing.clock import FakeClock
 
 
 # Request ids

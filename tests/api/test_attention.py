@@ -23,7 +23,7 @@ from tests.storage.stores import flip_bit, pack_files
 from tests.support.api.bindings import READ, Holder, delete, move, put
 from tests.support.api.nodes import NodeClient, Start
 from tests.support.api.people import sign_in
-from tests.support.clock import FakeClock
+from tests.support.timing.clock import FakeClock
 
 DAY_MS = 86_400_000
 CONTENT = "the only copy of a tax return"

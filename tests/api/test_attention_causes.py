@@ -17,7 +17,7 @@ from aeorsync.storage.records.exposed_keys import ExposedKey
 from aeorsync.storage.records.node_metadata import NodeMetadata
 from aeorsync.wire.port_mapping import PortMappingStatus
 from tests.support.api.nodes import NodeClient, Start
-from tests.support.clock import FakeClock
+from tests.support.timing.clock import FakeClock
 
 DESK, NAS, ATTIC = 7, 8, 9
 ZONES = {DESK: None, NAS: "cellar", ATTIC: "attic"}

@@ -31,8 +31,8 @@ from tests.api.blob_calls import (
     upload,
 )
 from tests.support.api.nodes import KEY, NodeClient
-from tests.support.repositories import put
 from tests.support.seeded import seeded_bytes
+from tests.support.storage.repositories import put
 
 IDS = {"Content-Type": IDS_TYPE}
 HEADER, END = encode(Kind.HEADER, b"\x80"), encode(Kind.END, b"\x80")

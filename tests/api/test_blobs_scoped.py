@@ -21,9 +21,9 @@ from tests.api.blob_calls import (
     upload,
 )
 from tests.support.api.nodes import NodeClient, run_node_with_client
-from tests.support.clock import FakeClock
-from tests.support.repositories import put, put_many
 from tests.support.seeded import seeded_uuid
+from tests.support.storage.repositories import put, put_many
+from tests.support.timing.clock import FakeClock
 
 READER = ("/open/**", "-r--l---")
 WRITER = ("/open/**", "crudl---")

@@ -19,7 +19,7 @@ from aeorsync.runtime.system import clones
 from aeorsync.wire.clones import CHUNK
 from tests.api.blob_calls import commit, file_entry
 from tests.support.api.nodes import NodeClient, Start, run_node_with_client
-from tests.support.mounts import disk
+from tests.support.disks.mounts import disk
 from tests.support.seeded import seeded_bytes
 
 SIZE = 100_000

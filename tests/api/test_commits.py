@@ -27,9 +27,9 @@ from tests.api.blob_calls import (
     upload,
 )
 from tests.support.api.nodes import NodeClient
-from tests.support.loops import until
-from tests.support.repositories import entry_at, put
 from tests.support.seeded import seeded_uuid
+from tests.support.storage.repositories import entry_at, put
+from tests.support.timing.loops import until
 
 PARTS = [b"%04d" % number * 1000 for number in range(40)]
 """More chunks than an entry stores inline."""

@@ -6,7 +6,7 @@ from aeorsync.api import events
 from aeorsync.core.auth.api_keys import KeyRule
 from tests.api.streams import ServedNode
 from tests.support.api.events import EVENTS, read_reported_paths, write
-from tests.support.repositories import put_many
+from tests.support.storage.repositories import put_many
 
 OMIT = {"X-AeorSync-Omit": "backlog"}
 CREATED = "entries_created"

@@ -33,9 +33,9 @@ from aeorsync.wire.headers import HEARTBEAT_HEADER
 from tests.api.streams import ServedNode, serve_node
 from tests.support.api.events import EVENTS, paths, read_reported_paths, write
 from tests.support.api.nodes import NodeClient, RunningNode, Start, run_node_with_client
-from tests.support.clock import FakeClock
-from tests.support.loops import until
-from tests.support.repositories import memory_repository, pull, put, put_many
+from tests.support.storage.repositories import memory_repository, pull, put, put_many
+from tests.support.timing.clock import FakeClock
+from tests.support.timing.loops import until
 
 CREATED, DELETED = "entries_created", "entries_deleted"
 

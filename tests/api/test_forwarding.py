@@ -19,7 +19,7 @@ from aeorsync.wire.invitations import Invitee
 from tests.api.streams import NO_TRUST, ServedNode, serve_node
 from tests.storage.stores import lose_chunks
 from tests.support.api.nodes import Start, client_of
-from tests.support.loops import until
+from tests.support.timing.loops import until
 
 pytestmark = pytest.mark.parametrize("kept_in", ["shared"], indirect=True)
 LINKED = {"X-Read": "local"}

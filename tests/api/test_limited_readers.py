@@ -15,7 +15,7 @@ from tests.api.blob_calls import hex_ids
 from tests.api.diff_readers import paths_by_change
 from tests.api.streams import ServedNode, Stream
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import put, put_many
+from tests.support.storage.repositories import put, put_many
 
 RULES = (KeyRule("/open/secret{,/**}", "--------"), KeyRule("/open/**", "-r--l---"))
 

@@ -8,7 +8,7 @@ from httpx import Response
 
 from tests.support.api.limited_keys import key
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import files, put_many
+from tests.support.storage.repositories import files, put_many
 
 OLD = b'{"a":1}'
 

@@ -17,8 +17,14 @@ from tests.api.blob_calls import (
     upload,
 )
 from tests.support.api.nodes import NodeClient
-from tests.support.chunk_windows import make_parts, peak_bytes, put_parts, set_window, store_parts
-from tests.support.repositories import entry_at, get, put
+from tests.support.storage.chunk_windows import (
+    make_parts,
+    peak_bytes,
+    put_parts,
+    set_window,
+    store_parts,
+)
+from tests.support.storage.repositories import entry_at, get, put
 
 PARTS = make_parts(100)
 WRITER = ("/open/**", "crudl---")

@@ -14,7 +14,7 @@ from aeorsync.server.merging import ConflictMerger
 from tests.api.conflict_requests import conflict_paths, get_conflict, resolve_conflict
 from tests.support.api.nodes import NodeClient
 from tests.support.messages import assert_mentions
-from tests.support.repositories import entry_at, put
+from tests.support.storage.repositories import entry_at, put
 
 OLD, OURS, THEIRS, MERGED = b"a\nb\nc\n", b"A\nb\nc\n", b"a\nb\nC\n", b"A\nb\nC\n"
 MERGED_HEADER = {"X-AeorSync-Merged": "true"}

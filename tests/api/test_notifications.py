@@ -19,7 +19,7 @@ from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.node_reports import BatchProgress, NodeReport, Shortfall
 from tests.support.api.nodes import NodeClient
 from tests.support.api.people import sign_in
-from tests.support.inboxes import SECRET, Inbox, http_inbox, mail_inbox
+from tests.support.loopback.inboxes import SECRET, Inbox, http_inbox, mail_inbox
 
 OWN, ATTIC = 7, 2
 FULL = AttentionItem(id="disk-full", kind="disk", text="The disk is full.")

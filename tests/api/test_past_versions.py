@@ -9,8 +9,8 @@ import pytest
 from tests.api.blob_calls import commit, commit_framed, file_entry
 from tests.api.conflict_requests import create_conflict, get_conflict, resolve_conflict
 from tests.support.api.nodes import NodeClient
-from tests.support.no_history import keep_no_versions
-from tests.support.repositories import entry_at, memory_repository, pull, put
+from tests.support.storage.no_history import keep_no_versions
+from tests.support.storage.repositories import entry_at, memory_repository, pull, put
 
 
 def discarded_versions(call: NodeClient) -> dict[bytes, str]:

@@ -7,7 +7,7 @@ from aeorsync.storage.chunk_access import file_chunk_ids
 from tests.api.blob_calls import commit_framed, file_entry
 from tests.support.api.nodes import NodeClient
 from tests.support.api.peers import EDGE, OTHER, PeerClient, call
-from tests.support.repositories import entry_at, put, put_many
+from tests.support.storage.repositories import entry_at, put, put_many
 
 __all__ = ["call"]
 

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import files, memory_repository, pull, put
+from tests.support.storage.repositories import files, memory_repository, pull, put
 
 WHY = "this node rejects changes from clients"
 

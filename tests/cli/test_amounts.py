@@ -8,7 +8,7 @@ from aeorsync.cli import amounts
 from aeorsync.cli.amounts import format_moment, parse_moment, parse_size
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
-from tests.support.clock import FakeClock
+from tests.support.timing.clock import FakeClock
 
 
 @pytest.mark.parametrize(

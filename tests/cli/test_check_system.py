@@ -14,7 +14,7 @@ from aeorsync.config.values import Exit
 from aeorsync.runtime.system import checking, fallbacks, files, volumes
 from aeorsync.runtime.system.linux import rename
 from tests.support.commands.in_process import Call
-from tests.support.mounts import disk
+from tests.support.disks.mounts import disk
 
 ALL_CHECKS = checking.find_checks()
 

@@ -9,7 +9,7 @@ from aeorsync.cli.devices.data_location import choose_data_folder, switch_data_l
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from tests.support.commands.machines import SYSTEMCTL, machine
-from tests.support.ports import REFUSING_URL
+from tests.support.loopback.ports import REFUSING_URL
 
 __all__ = ["machine"]
 

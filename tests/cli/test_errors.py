@@ -13,8 +13,8 @@ from aeorsync.config.settings import Exit
 from aeorsync.runtime.system import services
 from tests.support.commands.catalog import COMMANDS, JSON_COMMANDS
 from tests.support.commands.in_process import Call
+from tests.support.loopback.ports import REFUSING_URL
 from tests.support.messages import assert_mentions
-from tests.support.ports import REFUSING_URL
 
 NEED_NOTHING = {"service status", "service stop", "service remove"}
 """Commands that succeed without a server or a data folder."""

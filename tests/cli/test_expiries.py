@@ -4,7 +4,7 @@ import json
 
 from aeorsync import Client
 from tests.support.commands.processes import Run, environment, node, run
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 __all__ = ["environment", "node", "run"]
 

@@ -11,8 +11,8 @@ import typer
 
 from aeorsync.cli import main
 from aeorsync.cli.loading import loading_modules
-from tests.support.nodes import NodeProcess
-from tests.support.ports import REFUSING_URL
+from tests.support.loopback.ports import REFUSING_URL
+from tests.support.nodes.processes import NodeProcess
 
 SLOW_MODULES = {
     "aeorsync.folder",

@@ -8,7 +8,7 @@ from aeorsync.config.values import Exit
 from aeorsync.runtime.system import fuse
 from aeorsync.runtime.system.macos import fuse as unsupported
 from tests.support.commands.in_process import Call
-from tests.support.ports import REFUSING_URL
+from tests.support.loopback.ports import REFUSING_URL
 
 
 @pytest.mark.parametrize(

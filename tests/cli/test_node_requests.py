@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.remote import admin
 from tests.support.commands.in_process import Call
-from tests.support.ports import REFUSING_URL
+from tests.support.loopback.ports import REFUSING_URL
 
 TEXT = "a\x1b[2Jb"
 """A text from the node that would clear the terminal."""

@@ -7,7 +7,7 @@ import httpx
 import pytest
 
 from aeorsync.client import Client
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 _NUMBERS = count()
 

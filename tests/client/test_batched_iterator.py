@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator
 import pytest
 
 from aeorsync.client.batched_iterator import BatchedIterator
-from tests.support.loops import run, until
+from tests.support.timing.loops import run, until
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

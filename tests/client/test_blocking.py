@@ -15,7 +15,7 @@ import pytest
 import aeorsync
 from aeorsync.client import AsyncClient, Client
 from aeorsync.errors import BadRequestError, PreconditionError
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 from tests.support.seeded import seeded_bytes
 
 

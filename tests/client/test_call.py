@@ -16,8 +16,8 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.remote.connection import Connection
-from tests.support.loops import run
-from tests.support.peer import make_response
+from tests.support.cluster.peer import make_response
+from tests.support.timing.loops import run
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -16,8 +16,8 @@ from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import BusyError, ConflictError, CorruptError, NotFoundError
 from aeorsync.runtime.system import volumes
-from tests.support.hostile import HostileServer, diff_page, file_entry, link_entry
-from tests.support.loops import run
+from tests.support.folders.hostile import HostileServer, diff_page, file_entry, link_entry
+from tests.support.timing.loops import run
 from tools.fuzz.bad_names import NAMES, Verdict
 
 BODY = b"theirs"

@@ -27,7 +27,7 @@ from aeorsync.errors import (
 )
 from aeorsync.wire.framing import Chunk
 from tests.support.library.clients import client_of, write
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 from tests.support.seeded import seeded_bytes
 
 MIDDLE = 1_100_000

@@ -9,8 +9,8 @@ from aeorsync.cluster.connections import peer_connection as peer_connection_modu
 from aeorsync.cluster.connections import session
 from aeorsync.storage.repository import Repository
 from tests.cluster.pairs import B, C, Network
-from tests.support.peer import FakePeer
-from tests.support.repositories import memory_repository
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.repositories import memory_repository
 
 
 @pytest.fixture(autouse=True)

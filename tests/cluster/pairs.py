@@ -1,7 +1,7 @@
 """Helpers for two connected nodes: a real local node and a `FakePeer`.
 
 `run_peer_connection` runs a single peer connection between them. `Network.member` runs a complete
-cluster member. Helpers for single cycles are in `tests.support.cycles`.
+cluster member. Helpers for single cycles are in `tests.support.cluster.cycles`.
 """
 
 from collections.abc import AsyncIterator
@@ -32,12 +32,12 @@ from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.node_metadata import NodeMetadata
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import PeerSettings
-from tests.support.clock import FakeClock
-from tests.support.cycles import context
-from tests.support.loops import in_background, until
-from tests.support.peer import ADDRESS, FakePeer
-from tests.support.repositories import entry_at, get
-from tests.support.versionless import versionless_peers
+from tests.support.aeordb.versionless import versionless_peers
+from tests.support.cluster.cycles import context
+from tests.support.cluster.peer import ADDRESS, FakePeer
+from tests.support.storage.repositories import entry_at, get
+from tests.support.timing.clock import FakeClock
+from tests.support.timing.loops import in_background, until
 
 NOW = 1_700_000_000_000
 MIB = 1 << 20

@@ -18,11 +18,11 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import LOST_CHUNKS
 from aeorsync.wire.framing import Chunk, Codec, encode_chunk
 from tests.storage.stores import lose_chunks
-from tests.support.clock import FakeClock
-from tests.support.fake_placement import FakePlacement
-from tests.support.loops import in_background, now, run, until
-from tests.support.peer import FakePeer
-from tests.support.repositories import files, memory_repository, open_repository, put
+from tests.support.cluster.fake_placement import FakePlacement
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.repositories import files, memory_repository, open_repository, put
+from tests.support.timing.clock import FakeClock
+from tests.support.timing.loops import in_background, now, run, until
 
 NAME = chunk_id(b"precious")
 BODIES = {chunk_id(body): body for body in (b"%d" % number for number in range(600))}

@@ -19,7 +19,7 @@ from aeorsync.core.globs import Filter
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.versions import Kind
 from aeorsync.storage.store.base import Change
-from tests.support.repositories import memory_repository, put_many
+from tests.support.storage.repositories import memory_repository, put_many
 
 FILE, FOLDER, LINK, NONE = Kind.FILE, Kind.DIRECTORY, Kind.SYMLINK, 0
 

@@ -16,9 +16,9 @@ from aeorsync.core.replication.cursors import Cursor
 from aeorsync.storage.repository import Repository
 from aeorsync.wire import framing
 from aeorsync.wire.framing import Chunk, Codec, Decoder, encode_chunk, parse_chunk
-from tests.support.cycles import cycle, random_bytes
-from tests.support.peer import FakePeer
-from tests.support.repositories import get, put
+from tests.support.cluster.cycles import cycle, random_bytes
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.repositories import get, put
 
 
 def send_inline(peer: FakePeer, *chunks: bytes) -> None:

@@ -25,9 +25,9 @@ from aeorsync.wire.framing import Codec, encode, encode_chunk
 from aeorsync.wire.limits import MAX_CHUNK, MAX_FILE, MAX_REPLICATED_FILE
 from aeorsync.wire.sync import KeyedEntry, pack
 from tests.cluster.pairs import NOW, chunk_ids_of, content_of, saved_cursor
-from tests.support.cycles import cycle, put_large, random_bytes
-from tests.support.peer import FakePeer
-from tests.support.repositories import files, memory_repository, put
+from tests.support.cluster.cycles import cycle, put_large, random_bytes
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.repositories import files, memory_repository, put
 
 GOOD = {"/good": b"good", "/large": random_bytes(300_000)}
 

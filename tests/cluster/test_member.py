@@ -27,9 +27,9 @@ from tests.cluster.pairs import (
     wait_for_file,
     wait_until_idle,
 )
-from tests.support.loops import until
-from tests.support.peer import FakePeer
-from tests.support.repositories import files, put
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.repositories import files, put
+from tests.support.timing.loops import until
 
 AWAY = "http://away:1"
 

@@ -22,11 +22,11 @@ from aeorsync.storage.repository import Repository
 from aeorsync.wire import limits
 from tests.api.diff_readers import Operation, operations, perform
 from tests.cluster.pairs import MIB, put_each, versions_in_conflict
-from tests.support.cycles import context, cycle, put_large, random_bytes, remove
-from tests.support.loops import run
-from tests.support.no_history import keep_no_versions
-from tests.support.peer import FakePeer
-from tests.support.repositories import files, get, memory_repository, open_repository, put
+from tests.support.cluster.cycles import context, cycle, put_large, random_bytes, remove
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.no_history import keep_no_versions
+from tests.support.storage.repositories import files, get, memory_repository, open_repository, put
+from tests.support.timing.loops import run
 
 
 @pytest.fixture

@@ -21,11 +21,11 @@ from aeorsync.storage.store.base import Commit
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.wire.framing import Kind, encode
 from tests.cluster.pairs import put_each, versions_in_conflict
-from tests.support.cycles import context, put_large, random_bytes, remove
-from tests.support.loops import run
-from tests.support.no_history import keep_no_versions
-from tests.support.peer import FakePeer
-from tests.support.repositories import files, open_repository, pull, put, put_many
+from tests.support.cluster.cycles import context, put_large, random_bytes, remove
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.no_history import keep_no_versions
+from tests.support.storage.repositories import files, open_repository, pull, put, put_many
+from tests.support.timing.loops import run
 
 NAMES = [f"/file{i:03d}" for i in range(300)]
 

@@ -17,10 +17,10 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.versions import Dot, Version, decode_entry
 from aeorsync.errors import AeorError, UnavailableError
 from tests.cluster.pairs import put_each
-from tests.support.clock import FakeClock
-from tests.support.cycles import remove
-from tests.support.hosts import Host, pull
-from tests.support.repositories import files, get, put
+from tests.support.cluster.cycles import remove
+from tests.support.nodes.hosts import Host, pull
+from tests.support.storage.repositories import files, get, put
+from tests.support.timing.clock import FakeClock
 
 HOUR_MS = 3_600_000
 YEAR_MS = 365 * 24 * HOUR_MS

@@ -20,11 +20,11 @@ from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, retained_roots
 from tests.cluster.pairs import put_each
-from tests.support.clock import FakeClock
-from tests.support.cycles import cycle, put_large, random_bytes, remove
-from tests.support.loops import in_background, run, until
-from tests.support.peer import FakePeer
-from tests.support.repositories import put
+from tests.support.cluster.cycles import cycle, put_large, random_bytes, remove
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.repositories import put
+from tests.support.timing.clock import FakeClock
+from tests.support.timing.loops import in_background, run, until
 
 RECORD = join(SNAPSHOTS, "ab.json")
 THEN = {f"/file{at:03d}": b"old %d" % at for at in range(150)}

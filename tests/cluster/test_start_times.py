@@ -8,10 +8,10 @@ from aeorsync.cluster.repair import run_repair
 from aeorsync.core.hlc import wall_ms
 from aeorsync.core.start_times import predates_start
 from aeorsync.storage.repository import Repository
-from tests.support.cycles import context, cycle, remove
-from tests.support.loops import run
-from tests.support.peer import FakePeer
-from tests.support.repositories import entry_at, files, get, pull, put
+from tests.support.cluster.cycles import context, cycle, remove
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.repositories import entry_at, files, get, pull, put
+from tests.support.timing.loops import run
 
 
 def test_old_files_are_pulled_once_they_are_rewritten(

@@ -16,7 +16,7 @@ from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError
 from aeorsync.remote.address_cache import AddressCache
-from tests.support.certificates import CertificateAuthority
+from tests.support.loopback.certificates import CertificateAuthority
 
 HOME, OFFICE, NEW = "https://home:1", "https://office:1", "https://new:1"
 

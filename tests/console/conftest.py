@@ -12,14 +12,14 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page
 
-from tests.support import browser as browsers
-from tests.support import cached_assets
-from tests.support.browser import PageErrors, Window
-from tests.support.console import (
+from tests.support.console import browser as browsers
+from tests.support.console import cached_assets
+from tests.support.console.actions import (
     make_key,
     put,
 )
-from tests.support.nodes import NodeProcess
+from tests.support.console.browser import PageErrors, Window
+from tests.support.nodes.processes import NodeProcess
 
 FILES = {
     "/notes/shopping.txt": b"milk\nbread\n",

@@ -5,7 +5,13 @@ import re
 import httpx
 from playwright.sync_api import Page, Route, expect
 
-from tests.support.browser import (
+from tests.support.console.actions import (
+    choose_row_action,
+    expect_text,
+    open_and_wait_for_focus,
+    press,
+)
+from tests.support.console.browser import (
     PageErrors,
     audit_accessibility,
     check_dialog,
@@ -14,13 +20,7 @@ from tests.support.browser import (
     navigate,
     patched_browser,
 )
-from tests.support.console import (
-    choose_row_action,
-    expect_text,
-    open_and_wait_for_focus,
-    press,
-)
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 
 def choose_photos(page: Page) -> None:

@@ -6,9 +6,9 @@ import httpx
 from playwright.sync_api import Locator, Page, expect
 
 from aeorsync.core.private import layout
-from tests.support.browser import audit_accessibility, check_dialog, navigate, sign_in
-from tests.support.console import delete, make_key, press, put
-from tests.support.nodes import NodeProcess
+from tests.support.console.actions import delete, make_key, press, put
+from tests.support.console.browser import audit_accessibility, check_dialog, navigate, sign_in
+from tests.support.nodes.processes import NodeProcess
 
 
 def rows(page: Page) -> Locator:

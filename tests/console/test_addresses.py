@@ -12,15 +12,15 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 
 from aeorsync.wire.port_mapping import MAPPING_ROUTE, PortMappingStatus
-from tests.support.browser import (
+from tests.support.console.actions import expect_text, press
+from tests.support.console.browser import (
     PageErrors,
     audit_accessibility,
     check_dialog,
     containing,
     navigate,
 )
-from tests.support.console import expect_text, press
-from tests.support.nodes import wait_until
+from tests.support.nodes.processes import wait_until
 
 OFF = PortMappingStatus(enabled=False, state="off")
 MAPPED = PortMappingStatus(enabled=True, state="mapped", url="https://203.0.113.7:6830")

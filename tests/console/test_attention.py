@@ -7,7 +7,8 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from tests.support.browser import (
+from tests.support.console.actions import expect_text, open_and_wait_for_focus, press, put
+from tests.support.console.browser import (
     PHONE,
     PageErrors,
     audit_accessibility,
@@ -18,8 +19,7 @@ from tests.support.browser import (
     navigate,
     sign_in,
 )
-from tests.support.console import expect_text, open_and_wait_for_focus, press, put
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 
 def attention_link(page: Page) -> Locator:

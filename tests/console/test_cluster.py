@@ -13,7 +13,16 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Locator, Page, Route, expect
 
-from tests.support.browser import (
+from tests.support.console.actions import (
+    choose_row_action,
+    delete,
+    expect_text,
+    open_and_wait_for_focus,
+    press,
+    put,
+    read,
+)
+from tests.support.console.browser import (
     PageErrors,
     Window,
     audit_accessibility,
@@ -23,17 +32,8 @@ from tests.support.browser import (
     navigate,
     sign_in,
 )
-from tests.support.console import (
-    choose_row_action,
-    delete,
-    expect_text,
-    open_and_wait_for_focus,
-    press,
-    put,
-    read,
-)
-from tests.support.nodes import NodeProcess, is_active, pair, wait_until
-from tests.support.ports import free_port
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.processes import NodeProcess, is_active, pair, wait_until
 from tests.support.seeded import seeded_bytes
 
 

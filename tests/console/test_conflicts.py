@@ -6,15 +6,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.support.browser import (
-    PHONE,
-    PageErrors,
-    audit_accessibility,
-    check_layout,
-    containing,
-    navigate,
-)
-from tests.support.console import (
+from tests.support.console.actions import (
     ADAS_VERSION,
     BOBS_VERSION,
     PLAN,
@@ -26,7 +18,15 @@ from tests.support.console import (
     put,
     read,
 )
-from tests.support.nodes import NodeProcess
+from tests.support.console.browser import (
+    PHONE,
+    PageErrors,
+    audit_accessibility,
+    check_layout,
+    containing,
+    navigate,
+)
+from tests.support.nodes.processes import NodeProcess
 
 pytestmark = pytest.mark.usefixtures("no_conflicts")
 

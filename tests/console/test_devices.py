@@ -16,7 +16,8 @@ from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.wire.invitations import Invitee
-from tests.support.browser import (
+from tests.support.console.actions import choose_row_action, expect_text, make_key, press
+from tests.support.console.browser import (
     PageErrors,
     Window,
     audit_accessibility,
@@ -25,8 +26,7 @@ from tests.support.browser import (
     navigate,
     sign_in,
 )
-from tests.support.console import choose_row_action, expect_text, make_key, press
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 CA_FILE = "ca.pem"
 _SEQUENCE = count(1)

@@ -7,17 +7,7 @@ import httpx
 import pytest
 from playwright.sync_api import APIResponse, Dialog, Locator, Page, Route, expect
 
-from tests.support.browser import (
-    PageErrors,
-    audit_accessibility,
-    await_responses,
-    check_dialog,
-    check_layout,
-    containing,
-    navigate,
-    sign_in,
-)
-from tests.support.console import (
+from tests.support.console.actions import (
     create_conflict,
     delete,
     expect_text,
@@ -27,7 +17,17 @@ from tests.support.console import (
     put,
     read,
 )
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.console.browser import (
+    PageErrors,
+    audit_accessibility,
+    await_responses,
+    check_dialog,
+    check_layout,
+    containing,
+    navigate,
+    sign_in,
+)
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 LIST = b"a\r\nb\r\nc\r\n"
 

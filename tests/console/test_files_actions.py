@@ -9,7 +9,15 @@ import httpx
 import pytest
 from playwright.sync_api import APIResponse, Page, Route, expect
 
-from tests.support.browser import (
+from tests.support.console.actions import (
+    choose_row_action,
+    delete,
+    expect_text,
+    file_sizes,
+    press,
+    put,
+)
+from tests.support.console.browser import (
     PageErrors,
     audit_accessibility,
     await_responses,
@@ -19,15 +27,7 @@ from tests.support.browser import (
     navigate,
     requests,
 )
-from tests.support.console import (
-    choose_row_action,
-    delete,
-    expect_text,
-    file_sizes,
-    press,
-    put,
-)
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 TREE = ("a.txt", "b.txt", "inner/c.txt", "inner/deep/d.txt")
 

@@ -7,7 +7,15 @@ import pytest
 from blake3 import blake3
 from playwright.sync_api import Page, Route, expect
 
-from tests.support.browser import (
+from tests.support.console.actions import (
+    choose_row_action,
+    delete,
+    expect_text,
+    file_sizes,
+    press,
+    put,
+)
+from tests.support.console.browser import (
     PageErrors,
     audit_accessibility,
     check_layout,
@@ -16,8 +24,7 @@ from tests.support.browser import (
     patched_browser,
     requests,
 )
-from tests.support.console import choose_row_action, delete, expect_text, file_sizes, press, put
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 ROW_HEIGHT = 44
 """Row height in pixels."""

@@ -4,7 +4,8 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, ViewportSize, expect
 
-from tests.support.browser import (
+from tests.support.console.actions import expect_text, file_sizes, make_key, press, put, read
+from tests.support.console.browser import (
     DESKTOP,
     PHONE,
     PageErrors,
@@ -14,8 +15,7 @@ from tests.support.browser import (
     navigate,
     sign_in,
 )
-from tests.support.console import expect_text, file_sizes, make_key, press, put, read
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 
 def row(page: Page, name: str) -> Locator:

@@ -9,7 +9,13 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from tests.support.browser import (
+from tests.support.console.actions import (
+    delete,
+    expect_text,
+    press,
+    put,
+)
+from tests.support.console.browser import (
     audit_accessibility,
     check_layout,
     containing,
@@ -18,13 +24,7 @@ from tests.support.browser import (
     requests,
     sign_in,
 )
-from tests.support.console import (
-    delete,
-    expect_text,
-    press,
-    put,
-)
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 from tests.support.pictures import PNG_SIGNATURE, blank_png, png_part
 
 PLAIN = {"Content-Type": "text/plain"}

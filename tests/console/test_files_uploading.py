@@ -8,15 +8,7 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, Route, expect
 
-from tests.support.browser import (
-    PageErrors,
-    check_layout,
-    containing,
-    navigate,
-    patched_browser,
-    requests,
-)
-from tests.support.console import (
+from tests.support.console.actions import (
     choose_uploads,
     expect_text,
     file_sizes,
@@ -24,7 +16,15 @@ from tests.support.console import (
     put,
     read,
 )
-from tests.support.nodes import wait_until
+from tests.support.console.browser import (
+    PageErrors,
+    check_layout,
+    containing,
+    navigate,
+    patched_browser,
+    requests,
+)
+from tests.support.nodes.processes import wait_until
 from tests.support.seeded import seeded_bytes
 
 MIB = 1024 * 1024

@@ -7,7 +7,8 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Locator, Page, Route, expect
 
-from tests.support.browser import (
+from tests.support.console.actions import expect_text, file_sizes, press, put
+from tests.support.console.browser import (
     PHONE,
     TIMEOUT_MS,
     PageErrors,
@@ -16,8 +17,7 @@ from tests.support.browser import (
     navigate,
     sign_in,
 )
-from tests.support.console import expect_text, file_sizes, press, put
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 from tests.support.pictures import blank_png
 
 ALBUM = "2026 Summer in Portugal"

@@ -3,8 +3,8 @@
 import httpx
 from playwright.sync_api import Page, expect
 
-from tests.support.browser import containing, navigate
-from tests.support.console import choose_row_action, expect_text, press
+from tests.support.console.actions import choose_row_action, expect_text, press
+from tests.support.console.browser import containing, navigate
 
 
 def set_photos(page: Page, level: str) -> None:

@@ -7,8 +7,7 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from tests.support.browser import audit_accessibility, check_layout, containing, navigate
-from tests.support.console import (
+from tests.support.console.actions import (
     choose_row_action,
     create_conflict,
     delete,
@@ -17,7 +16,8 @@ from tests.support.console import (
     put,
     read,
 )
-from tests.support.nodes import wait_until
+from tests.support.console.browser import audit_accessibility, check_layout, containing, navigate
+from tests.support.nodes.processes import wait_until
 from tests.support.pictures import blank_png
 
 

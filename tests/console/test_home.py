@@ -6,9 +6,9 @@ from pathlib import Path
 import httpx
 from playwright.sync_api import Page, expect
 
-from tests.support.browser import PageErrors, containing, navigate, requests, sign_in
-from tests.support.console import expect_text, press, put
-from tests.support.nodes import NodeProcess
+from tests.support.console.actions import expect_text, press, put
+from tests.support.console.browser import PageErrors, containing, navigate, requests, sign_in
+from tests.support.nodes.processes import NodeProcess
 
 
 def add_person(node: NodeProcess, name: str, **terms: object) -> str:

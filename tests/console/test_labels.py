@@ -8,9 +8,9 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.support.api.invitations import Guest, introduction
-from tests.support.browser import audit_accessibility, containing, navigate, sign_in
-from tests.support.console import choose_row_action, delete, expect_text, press, put
-from tests.support.nodes import NodeProcess
+from tests.support.console.actions import choose_row_action, delete, expect_text, press, put
+from tests.support.console.browser import audit_accessibility, containing, navigate, sign_in
+from tests.support.nodes.processes import NodeProcess
 
 
 def code_for(node: NodeProcess, person: str) -> str:

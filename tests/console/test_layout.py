@@ -6,7 +6,14 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.support.browser import (
+from tests.support.console.actions import (
+    choose_row_action,
+    create_conflict,
+    expect_text,
+    press,
+    put,
+)
+from tests.support.console.browser import (
     PHONE,
     PageErrors,
     check_dialog,
@@ -14,8 +21,7 @@ from tests.support.browser import (
     containing,
     navigate,
 )
-from tests.support.console import choose_row_action, create_conflict, expect_text, press, put
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 from tests.support.pictures import blank_png
 
 LONG_NAME = "Minutes_of_the_annual_general_meeting_of_the_allotment_society_2026"

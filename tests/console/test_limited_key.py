@@ -8,8 +8,7 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.support.browser import PageErrors, Window, check_layout, containing, navigate
-from tests.support.console import (
+from tests.support.console.actions import (
     choose_row_action,
     conflict_paths,
     create_conflict,
@@ -18,7 +17,8 @@ from tests.support.console import (
     press,
     put,
 )
-from tests.support.nodes import NodeProcess
+from tests.support.console.browser import PageErrors, Window, check_layout, containing, navigate
+from tests.support.nodes.processes import NodeProcess
 
 RULES = (
     {"/guest/mine/**": "crudl---"},

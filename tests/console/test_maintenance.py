@@ -3,7 +3,8 @@
 import httpx
 from playwright.sync_api import Browser, Page, expect
 
-from tests.support.browser import (
+from tests.support.console.actions import expect_text, open_and_wait_for_focus, press
+from tests.support.console.browser import (
     audit_accessibility,
     check_dialog,
     check_layout,
@@ -11,8 +12,7 @@ from tests.support.browser import (
     navigate,
     sign_in,
 )
-from tests.support.console import expect_text, open_and_wait_for_focus, press
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 
 def test_page_shows_node_status_and_verifies_files(page: Page) -> None:

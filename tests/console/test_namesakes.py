@@ -3,8 +3,8 @@
 import httpx
 from playwright.sync_api import Page
 
-from tests.support.browser import PageErrors, check_dialog, containing, navigate
-from tests.support.console import expect_text, press, put
+from tests.support.console.actions import expect_text, press, put
+from tests.support.console.browser import PageErrors, check_dialog, containing, navigate
 
 
 def test_add_person_refuses_a_taken_name_and_asks_about_a_guest(

@@ -4,9 +4,15 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, Route, expect
 
-from tests.support.browser import PageErrors, audit_accessibility, containing, navigate, requests
-from tests.support.console import create_conflict, expect_text, press, put, read
-from tests.support.nodes import wait_until
+from tests.support.console.actions import create_conflict, expect_text, press, put, read
+from tests.support.console.browser import (
+    PageErrors,
+    audit_accessibility,
+    containing,
+    navigate,
+    requests,
+)
+from tests.support.nodes.processes import wait_until
 from tests.support.pictures import blank_png
 
 NOTE = b"""---

@@ -7,7 +7,12 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.support.browser import (
+from tests.support.console.actions import (
+    create_conflict,
+    expect_text,
+    put,
+)
+from tests.support.console.browser import (
     PageErrors,
     audit_accessibility,
     check_layout,
@@ -15,12 +20,7 @@ from tests.support.browser import (
     navigate,
     sign_in,
 )
-from tests.support.console import (
-    create_conflict,
-    expect_text,
-    put,
-)
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 MAX_PAGE_BYTES = 200_000
 AT_RISK = "412 files (38.0 GB) are only on <b>nas, because attic is full. Backed up 3 hours ago."

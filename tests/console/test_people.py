@@ -7,7 +7,14 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.support.api.people import PASSWORD
-from tests.support.browser import (
+from tests.support.console.actions import (
+    choose_row_action,
+    create_conflict,
+    expect_text,
+    press,
+    put,
+)
+from tests.support.console.browser import (
     PageErrors,
     audit_accessibility,
     await_responses,
@@ -16,8 +23,7 @@ from tests.support.browser import (
     navigate,
     sign_in,
 )
-from tests.support.console import choose_row_action, create_conflict, expect_text, press, put
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 TECHNICAL_WORDS = re.compile(r"\b(keys?|rules?|nodes?|grants?|profiles?)\b", re.IGNORECASE)
 

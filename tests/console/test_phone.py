@@ -7,7 +7,8 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, BrowserContext, Page, expect
 
-from tests.support.browser import (
+from tests.support.console.actions import expect_text, file_sizes, press
+from tests.support.console.browser import (
     PHONE,
     TIMEOUT_MS,
     audit_accessibility,
@@ -15,8 +16,7 @@ from tests.support.browser import (
     containing,
     requests,
 )
-from tests.support.console import expect_text, file_sizes, press
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 HOST = "phone.test"
 SHARE = """([action, names]) => {

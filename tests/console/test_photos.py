@@ -11,8 +11,14 @@ import pytest
 from blake3 import blake3
 from playwright.sync_api import Locator, Page, expect
 
-from tests.support.browser import audit_accessibility, check_layout, containing, navigate, requests
-from tests.support.console import choose_row_action, expect_text, file_sizes, press, put
+from tests.support.console.actions import choose_row_action, expect_text, file_sizes, press, put
+from tests.support.console.browser import (
+    audit_accessibility,
+    check_layout,
+    containing,
+    navigate,
+    requests,
+)
 from tests.support.pictures import blank_png
 
 _DRAW_JPEG = """([hue, scale]) => {

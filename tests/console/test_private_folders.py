@@ -8,14 +8,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from aeorsync.core.private import layout
-from tests.support.browser import (
-    PageErrors,
-    audit_accessibility,
-    check_layout,
-    containing,
-    navigate,
-)
-from tests.support.console import (
+from tests.support.console.actions import (
     choose_row_action,
     choose_uploads,
     create_conflict,
@@ -25,7 +18,14 @@ from tests.support.console import (
     press,
     put,
 )
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.console.browser import (
+    PageErrors,
+    audit_accessibility,
+    check_layout,
+    containing,
+    navigate,
+)
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 HEADING = "Private folder: 2 files, 3.0 kB"
 TREE = {

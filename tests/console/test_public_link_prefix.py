@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.support.browser import PageErrors, containing
-from tests.support.console import expect_text, press
-from tests.support.nodes import NodeProcess
+from tests.support.console.actions import expect_text, press
+from tests.support.console.browser import PageErrors, containing
+from tests.support.nodes.processes import NodeProcess
 
 PREFIX = "/family/files"
 

@@ -10,7 +10,8 @@ import httpx
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.support.browser import (
+from tests.support.console.actions import expect_text, file_sizes, press, put
+from tests.support.console.browser import (
     PageErrors,
     audit_accessibility,
     check_dialog,
@@ -18,7 +19,6 @@ from tests.support.browser import (
     containing,
     navigate,
 )
-from tests.support.console import expect_text, file_sizes, press, put
 
 
 @pytest.fixture

@@ -3,8 +3,8 @@
 import httpx
 from playwright.sync_api import Page, expect
 
-from tests.support.browser import navigate
-from tests.support.console import expect_text, press, put
+from tests.support.console.actions import expect_text, press, put
+from tests.support.console.browser import navigate
 
 
 def test_a_rename_is_one_line_of_the_latest_changes_and_not_in_the_trash(

@@ -9,15 +9,15 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, Route, expect
 
-from tests.support.browser import Window, containing, navigate
-from tests.support.console import (
+from tests.support.console.actions import (
     choose_row_action,
     expect_text,
     open_and_wait_for_focus,
     press,
     put,
 )
-from tests.support.nodes import NodeProcess, pair, wait_until
+from tests.support.console.browser import Window, containing, navigate
+from tests.support.nodes.processes import NodeProcess, pair, wait_until
 
 
 @pytest.fixture(scope="module")

@@ -6,9 +6,15 @@ import httpx
 from playwright.sync_api import Locator, Page, expect
 
 from tests.support.api.invitations import Guest, introduction
-from tests.support.browser import audit_accessibility, check_dialog, containing, navigate, sign_in
-from tests.support.console import choose_row_action, expect_text, press, put
-from tests.support.nodes import NodeProcess
+from tests.support.console.actions import choose_row_action, expect_text, press, put
+from tests.support.console.browser import (
+    audit_accessibility,
+    check_dialog,
+    containing,
+    navigate,
+    sign_in,
+)
+from tests.support.nodes.processes import NodeProcess
 
 
 def people(dialog: Locator) -> Locator:

@@ -8,7 +8,8 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from tests.support.browser import (
+from tests.support.console.actions import expect_text, press, put
+from tests.support.console.browser import (
     PHONE,
     PageErrors,
     audit_accessibility,
@@ -17,8 +18,7 @@ from tests.support.browser import (
     navigate,
     sign_in,
 )
-from tests.support.console import expect_text, press, put
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 PAGES = {
     "Files": {},

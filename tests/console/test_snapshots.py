@@ -6,8 +6,7 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.support.browser import audit_accessibility, check_dialog, check_layout, navigate
-from tests.support.console import (
+from tests.support.console.actions import (
     choose_row_action,
     delete,
     expect_text,
@@ -15,6 +14,7 @@ from tests.support.console import (
     press,
     put,
 )
+from tests.support.console.browser import audit_accessibility, check_dialog, check_layout, navigate
 
 
 @pytest.fixture(autouse=True)

@@ -10,7 +10,8 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.support.browser import (
+from tests.support.console.actions import expect_text, press, put
+from tests.support.console.browser import (
     PageErrors,
     audit_accessibility,
     check_layout,
@@ -18,10 +19,9 @@ from tests.support.browser import (
     navigate,
     sign_in,
 )
-from tests.support.console import expect_text, press, put
-from tests.support.nodes import NodeProcess
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.processes import NodeProcess
 from tests.support.oidc.provider import CLIENT_ID, CLIENT_SECRET, running_provider
-from tests.support.ports import free_port
 
 
 @pytest.fixture(scope="module")

@@ -3,8 +3,8 @@
 import httpx
 from playwright.sync_api import Locator, Page, expect
 
-from tests.support.browser import audit_accessibility, containing, navigate
-from tests.support.console import choose_row_action, delete, expect_text, press, put, read
+from tests.support.console.actions import choose_row_action, delete, expect_text, press, put, read
+from tests.support.console.browser import audit_accessibility, containing, navigate
 
 
 def entries(page: Page) -> Locator:

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.support.browser import Window, containing, navigate, sign_in
-from tests.support.console import create_conflict, expect_text, put
-from tests.support.nodes import NodeProcess
+from tests.support.console.actions import create_conflict, expect_text, put
+from tests.support.console.browser import Window, containing, navigate, sign_in
+from tests.support.nodes.processes import NodeProcess
 
 ROOT = Path(__file__).parents[2]
 PAGE_TEXT_SCRIPT = """() => {

@@ -6,9 +6,9 @@ from contextlib import closing
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.support.browser import Window, check_layout, navigate
-from tests.support.console import choose_row_action, press
-from tests.support.nodes import NodeProcess, pair, pause
+from tests.support.console.actions import choose_row_action, press
+from tests.support.console.browser import Window, check_layout, navigate
+from tests.support.nodes.processes import NodeProcess, pair, pause
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,7 @@ from aeorsync.folder.ledger.user_pauses import Pause, PauseReason
 from aeorsync.folder.model.events import Conflicted, Side
 from aeorsync.service.folder_list import FolderList, HeldDeletions, ListedFolder
 from aeorsync.service.folder_status import ClientState
-from tests.support.desktop_alerts import NOW, PAUSED, folder
+from tests.support.desktop.alerts import NOW, PAUSED, folder
 
 METERED = Pause(PauseReason.METERED, NOW, NOW + 90_000)
 HOLD = HeldDeletions(side=Side.REMOTE, count=60, summary="60 deleted.", restore="", release="")

@@ -13,9 +13,9 @@ from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.user_pauses import METERED_PAUSE_S, Pauses
 from tests.support.commands.machines import SYSTEMCTL, Make, machine
 from tests.support.commands.processes import hosts
-from tests.support.desktop_session import DesktopSession
-from tests.support.namespaces import NamespacePair
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.desktop.session import DesktopSession
+from tests.support.networks.namespaces import NamespacePair
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 __all__ = ["hosts", "machine"]
 

@@ -17,8 +17,8 @@ from aeorsync.service.attention import store_attention
 from aeorsync.service.folder_list import user_pauses
 from aeorsync.service.user_records import user_registry
 from aeorsync.wire.attention import AttentionItem
-from tests.support.desktop_alerts import PAUSED, folder
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.desktop.alerts import PAUSED, folder
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 
 class Clock:

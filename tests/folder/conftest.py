@@ -17,12 +17,12 @@ from aeorsync.folder.model.options import Options
 from aeorsync.runtime.concurrency import threads
 from aeorsync.wire.limits import KIB
 from tests.folder.scenarios import NO_DELETE_LIMIT, InProcessPerson, Person, PersonFactory
-from tests.support import slices
-from tests.support.crews import InlineCrew
-from tests.support.folders import ScannedFolder
-from tests.support.hosts import Host
-from tests.support.nodes import NodeProcess
+from tests.support.folders import slices
+from tests.support.folders.local import ScannedFolder
+from tests.support.nodes.hosts import Host
+from tests.support.nodes.processes import NodeProcess
 from tests.support.restricted import selection
+from tests.support.timing.crews import InlineCrew
 
 _RULE_MODULES = frozenset(
     (

@@ -20,13 +20,13 @@ from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.session import FolderSync
 from tests.support.api.public_links import CURL
-from tests.support.client_activity import folder_activity
-from tests.support.clock import FastForwardClock
-from tests.support.hosts import Hook, HookedTransport, Host
-from tests.support.idle import Activity, await_idle
-from tests.support.loops import until
-from tests.support.nodes import NodeProcess
-from tests.support.synced_folders import SyncedFolder, tree
+from tests.support.folders.synced_folders import SyncedFolder, tree
+from tests.support.nodes.client_activity import folder_activity
+from tests.support.nodes.hosts import Hook, HookedTransport, Host
+from tests.support.nodes.idle import Activity, await_idle
+from tests.support.nodes.processes import NodeProcess
+from tests.support.timing.clock import FastForwardClock
+from tests.support.timing.loops import until
 
 NO_DELETE_LIMIT = Options(max_delete=DeleteLimit.parse("100%"))
 PULL = Options(direction=Direction.PULL)

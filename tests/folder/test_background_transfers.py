@@ -47,7 +47,7 @@ from tests.folder.scenarios import (
     watching,
     watching_all,
 )
-from tests.support.loops import until
+from tests.support.timing.loops import until
 
 
 class GatedClient(AsyncClient):

@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.runtime.system import processes
 from tests.folder.scenarios import idle, sync, watching_all
-from tests.support.git import git
+from tests.support.folders.git import git
 
 ONE, TWO, OTHER = "one\n", "one\ntwo\n", "another branch\n"
 

@@ -33,9 +33,9 @@ from tests.folder.scenarios import (
     watching,
     watching_all,
 )
-from tests.support.hosts import KilledError
-from tests.support.mounts import disk
-from tests.support.nodes import NodeProcess
+from tests.support.disks.mounts import disk
+from tests.support.nodes.hosts import KilledError
+from tests.support.nodes.processes import NodeProcess
 
 
 def swap(who: Person, first: str, second: str) -> None:

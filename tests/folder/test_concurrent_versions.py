@@ -14,7 +14,7 @@ from aeorsync.folder.observe.changes import RemoteChangeReader
 from aeorsync.folder.stages.collect import ChangeCollector
 from aeorsync.storage.commit import replaced_versions
 from tests.folder.scenarios import Person, PersonFactory, create_and_sync, edit_concurrently, sync
-from tests.support.hosts import Host, pull
+from tests.support.nodes.hosts import Host, pull
 
 
 @pytest.fixture

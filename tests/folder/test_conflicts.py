@@ -31,7 +31,7 @@ from tests.folder.scenarios import (
     sync,
     sync_with_failure,
 )
-from tests.support.synced_folders import tree
+from tests.support.folders.synced_folders import tree
 
 REMOTE_ONLY_SCOPE = ScanScope("remote", frozenset())
 """A pass that fetches remote changes without scanning for local changes."""

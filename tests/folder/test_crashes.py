@@ -16,14 +16,14 @@ from aeorsync.folder.disk.temp_cleanup import clean_temp_files, delete_obsolete_
 from aeorsync.folder.ledger.ledger import Ledger, PartialDownload
 from aeorsync.runtime.clock import SystemClock
 from tests.folder.scenarios import Person, are_equal
-from tests.support.cycles import random_bytes
-from tests.support.folders import ScannedFolder
+from tests.support.cluster.cycles import random_bytes
+from tests.support.folders.local import ScannedFolder
 from tests.support.restricted.systems import is_marker
 
 
 def start_sync_process(who: Person, *stop: str) -> subprocess.Popen[bytes]:
     """Start a sync pass in a subprocess, and wait until it has opened the folder."""
-    command = [sys.executable, "-m", "tests.support.sync_once", who.node.url, who.key()]
+    command = [sys.executable, "-m", "tests.support.folders.sync_once", who.node.url, who.key()]
     command += [str(who.path), who.remote, str(who.ledger), *stop]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     assert process.stdout.readline() == b"open\n"
@@ -84,7 +84,7 @@ def test_a_crash_at_any_step_leaves_a_complete_file_and_keeps_user_edits(
         (world.path / "file").write_text("agreed")
         world.record_synced(world.scan())
         args = [str(world.path), verb, str(steps), str(saves), str(swaps)]
-        dying = [sys.executable, "-m", "tests.support.crashing_process", *args]
+        dying = [sys.executable, "-m", "tests.support.folders.crashing_process", *args]
         done = subprocess.run(dying, check=False)
         killed = done.returncode == -9
         assert killed or done.returncode == 0

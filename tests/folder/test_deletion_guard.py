@@ -31,10 +31,10 @@ from tests.folder.scenarios import (
     sync_with_failure,
     watching_all,
 )
+from tests.support.folders.synced_folders import SyncedFolder
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess
-from tests.support.private import PrivateFolderSetup
-from tests.support.synced_folders import SyncedFolder
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private.folders import PrivateFolderSetup
 
 PHOTOS = [f"photos/{number}" for number in range(30)]
 NOTES = [f"notes/{number}" for number in range(5)]

@@ -18,10 +18,10 @@ from aeorsync.folder.model.local import is_recent_timestamp
 from aeorsync.folder.pair import ScanScope
 from aeorsync.runtime.system.linux import mounts
 from tests.folder.scenarios import Person, PersonFactory, create_and_sync, paths_and_reasons, sync
-from tests.support.fuse_disk import mount_quirky_disk
-from tests.support.mounts import disk, run
-from tests.support.nodes import wait_until
-from tests.support.small_disk import fill_disk, tmpfs
+from tests.support.disks.fuse_disk import mount_quirky_disk
+from tests.support.disks.mounts import disk, run
+from tests.support.disks.small_disk import fill_disk, tmpfs
+from tests.support.nodes.processes import wait_until
 
 
 def contents(folder: Path) -> dict[str, bytes | None]:

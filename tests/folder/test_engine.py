@@ -33,10 +33,10 @@ from tests.folder.scenarios import (
     paths_and_reasons,
     sync,
 )
-from tests.support.cycles import random_bytes
+from tests.support.cluster.cycles import random_bytes
+from tests.support.folders.synced_folders import RandomEditModel
 from tests.support.restricted.selection import needs
 from tests.support.restricted.systems import Capability
-from tests.support.synced_folders import RandomEditModel
 
 
 @needs(Capability.MODES, Capability.SYMLINKS)

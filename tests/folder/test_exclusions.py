@@ -26,8 +26,8 @@ from tests.folder.scenarios import (
     sync_with_failure,
     watching_all,
 )
-from tests.support.mounts import mounted
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.disks.mounts import mounted
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 KEY = "aeor_k_" + "0" * 16 + "_" + "1" * 64
 

@@ -19,8 +19,8 @@ from tests.folder.scenarios import (
     refuse_move_requests,
     sync,
 )
-from tests.support.idle import await_idle
-from tests.support.nodes import pair, pause
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import pair, pause
 
 
 def save(who: Person, path: str, text: str) -> None:

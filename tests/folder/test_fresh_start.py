@@ -29,13 +29,13 @@ from tests.folder.scenarios import (
     paths_and_reasons,
     sync,
 )
-from tests.support.git import commit, commit_subjects, git
-from tests.support.hosts import Host
-from tests.support.joining import node_in_first_sync
+from tests.support.cluster.joining import node_in_first_sync
+from tests.support.folders.git import commit, commit_subjects, git
+from tests.support.folders.synced_folders import SyncedFolder, delete_ledger
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess
-from tests.support.private import PrivateFolderSetup
-from tests.support.synced_folders import SyncedFolder, delete_ledger
+from tests.support.nodes.hosts import Host
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private.folders import PrivateFolderSetup
 
 DEFAULT = Options()
 NO_LOCAL_DELETES = Options(delete_local=False)

@@ -19,8 +19,8 @@ from tests.folder.scenarios import (
     sync,
     watching_all,
 )
-from tests.support.git import commit, commit_subjects, git
-from tests.support.synced_folders import tree
+from tests.support.folders.git import commit, commit_subjects, git
+from tests.support.folders.synced_folders import tree
 
 
 def init_repository(who: Person) -> None:

@@ -29,9 +29,9 @@ from tests.folder.scenarios import (
     wait_for_content,
     watching_all,
 )
-from tests.support.loops import until
-from tests.support.nodes import NodeProcess
-from tests.support.synced_folders import delete_ledger
+from tests.support.folders.synced_folders import delete_ledger
+from tests.support.nodes.processes import NodeProcess
+from tests.support.timing.loops import until
 
 HOME = Options(home=True)
 SHARED = "Shared with me"

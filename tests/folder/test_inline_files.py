@@ -29,8 +29,8 @@ from tests.folder.scenarios import (
     sync,
     watching_all,
 )
-from tests.support.loops import until
-from tests.support.private import PrivateFolderSetup
+from tests.support.private.folders import PrivateFolderSetup
+from tests.support.timing.loops import until
 
 
 def announce(path: str, data: bytes) -> AnnouncedFile:

@@ -13,7 +13,7 @@ from tests.folder.scenarios import (
     wait_for_content,
     watching_all,
 )
-from tests.support.loops import until
+from tests.support.timing.loops import until
 
 LATIN_1 = "B\udcfcro"
 invalid_names = pytest.mark.parametrize("name", [LATIN_1, "two\nlines"], ids=["bytes", "newline"])

@@ -18,8 +18,8 @@ from tests.folder.scenarios import (
     sync,
     sync_with_lost_response,
 )
-from tests.support.hosts import KilledError
-from tests.support.private import PrivateFolderSetup
+from tests.support.nodes.hosts import KilledError
+from tests.support.private.folders import PrivateFolderSetup
 
 ROOT = "/docs"
 

@@ -8,7 +8,7 @@ from aeorsync.folder.download.large_files import LargeDownload
 from aeorsync.folder.model.local import CHUNK_REFERENCE, Content
 from aeorsync.folder.upload.batch import make_commit_file
 from tests.folder.scenarios import Person, are_equal, sync
-from tests.support.chunk_windows import peak_bytes, set_window
+from tests.support.storage.chunk_windows import peak_bytes, set_window
 
 COUNT = 20_000
 

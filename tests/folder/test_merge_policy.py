@@ -12,7 +12,7 @@ from aeorsync.cli.sync.messages import format_event
 from aeorsync.errors import BadRequestError
 from aeorsync.folder.model.events import Event, Report
 from tests.folder.scenarios import Person, PersonFactory, are_equal, sync
-from tests.support.hosts import Host
+from tests.support.nodes.hosts import Host
 
 
 @pytest.fixture

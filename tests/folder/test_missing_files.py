@@ -23,8 +23,8 @@ from aeorsync.runtime.system.linux import files as linux_files
 from aeorsync.runtime.system.linux import mounts
 from aeorsync.storage.maintenance.collector import GarbageCollector
 from tests.folder.scenarios import PULL, PUSH, Person, PersonFactory, create_and_sync, sync
-from tests.support.clock import FastForwardClock
-from tests.support.hosts import Host
+from tests.support.nodes.hosts import Host
+from tests.support.timing.clock import FastForwardClock
 
 
 @pytest.fixture

@@ -20,8 +20,8 @@ from tests.folder.scenarios import (
     create_conflict,
     sync,
 )
-from tests.support.nodes import NodeProcess
-from tests.support.private import PrivateFolderSetup
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private.folders import PrivateFolderSetup
 
 
 @pytest.fixture(autouse=True)

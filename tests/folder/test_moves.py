@@ -33,8 +33,8 @@ from tests.folder.scenarios import (
     watching_all,
 )
 from tests.support.commands.machines import accept
-from tests.support.hosts import KilledError
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.hosts import KilledError
+from tests.support.nodes.processes import NodeProcess
 
 
 def test_a_renamed_directory_is_one_request_and_no_content_is_transferred(a, b, monkeypatch):

@@ -32,7 +32,7 @@ from tests.folder.scenarios import (
     sync,
     watching_all,
 )
-from tests.support.loops import until
+from tests.support.timing.loops import until
 
 DRAFT, THEIRS, OURS = "draft\n", "Bob's afternoon\ndraft\n", "Ada's comma\ndraft\n"
 

@@ -30,11 +30,17 @@ from tests.folder.scenarios import (
     sync,
     sync_with_lost_response,
 )
-from tests.support.idle import await_idle
+from tests.support.folders.synced_folders import SyncedFolder, tree
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, pair
-from tests.support.private import OPTIONS, YEAR_MS, PrivateFolderSetup, SkewedClock, forged_paths
-from tests.support.synced_folders import SyncedFolder, tree
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, pair
+from tests.support.private.folders import (
+    OPTIONS,
+    YEAR_MS,
+    PrivateFolderSetup,
+    SkewedClock,
+    forged_paths,
+)
 
 LONG = "é" * 127
 

@@ -22,7 +22,7 @@ from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.listing import Listing
 from aeorsync.runtime.system import files
 from tests.folder.scenarios import Person, create_and_sync, sync
-from tests.support.folders import ScannedFolder, change, put, texts
+from tests.support.folders.local import ScannedFolder, change, put, texts
 from tests.support.restricted.programs import make_junction
 
 ROUNDS = 30

@@ -16,10 +16,10 @@ from tests.folder.scenarios import (
     refuse_move_requests,
     watching_all,
 )
-from tests.support.loops import until
-from tests.support.nodes import NodeProcess
-from tests.support.private import PrivateFolderSetup
-from tests.support.synced_folders import SyncedFolder
+from tests.support.folders.synced_folders import SyncedFolder
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private.folders import PrivateFolderSetup
+from tests.support.timing.loops import until
 
 TOO_LARGE = 101 << 30
 

@@ -20,6 +20,7 @@ from aeorsync.runtime import clock
 from aeorsync.runtime.system import files
 from aeorsync.runtime.system.interface.files import FileInUseError
 from tests.folder.scenarios import Person, paths_and_reasons, record_calls
+from tests.support.folders.synced_folders import delete_ledger
 from tests.support.restricted.layer import restricting
 from tests.support.restricted.programs import (
     hold_open,
@@ -29,7 +30,6 @@ from tests.support.restricted.programs import (
     open_entries_below,
 )
 from tests.support.restricted.systems import MACOS, WINDOWS, System
-from tests.support.synced_folders import delete_ledger
 
 on_both = pytest.mark.parametrize("system", [WINDOWS, MACOS], ids=["windows", "macos"])
 

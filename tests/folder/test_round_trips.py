@@ -24,10 +24,10 @@ from aeorsync.wire.blobs import CommitReply
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import KIB, MIB
 from tests.folder.scenarios import Person, are_equal, record_calls, sync
-from tests.support.loops import until
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 from tests.support.restricted.selection import needs
 from tests.support.restricted.systems import Capability
+from tests.support.timing.loops import until
 
 pytestmark = pytest.mark.usefixtures("whole_plans")
 

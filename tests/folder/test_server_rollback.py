@@ -40,10 +40,10 @@ from tests.folder.scenarios import (
     sync,
 )
 from tests.support.api.nodes import StandaloneMember
-from tests.support.hosts import Host, KilledError, pull
-from tests.support.repositories import get
+from tests.support.folders.synced_folders import tree
+from tests.support.nodes.hosts import Host, KilledError, pull
 from tests.support.seeded import seeded_bytes
-from tests.support.synced_folders import tree
+from tests.support.storage.repositories import get
 
 
 @pytest.fixture

@@ -41,9 +41,9 @@ from tests.folder.scenarios import (
     watching,
     watching_all,
 )
-from tests.support import slices
-from tests.support.loops import until
+from tests.support.folders import slices
 from tests.support.seeded import seeded_bytes
+from tests.support.timing.loops import until
 
 SLICE = 5
 PHOTOS = [f"{year}/{month}/{day}.jpg" for year in "ab" for month in "123" for day in range(10)]

@@ -28,7 +28,7 @@ from tests.folder.scenarios import (
     wait_for_content,
     watching_all,
 )
-from tests.support.loops import until
+from tests.support.timing.loops import until
 
 
 def test_a_run_that_never_completes_a_full_pass_does_not_report_success(a: Person) -> None:

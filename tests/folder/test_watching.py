@@ -47,10 +47,10 @@ from tests.folder.scenarios import (
     watching,
     watching_all,
 )
-from tests.support.client_activity import folder_activity
-from tests.support.idle import await_idle
-from tests.support.loops import until
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.client_activity import folder_activity
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess
+from tests.support.timing.loops import until
 
 
 def is_uploaded(who: Person, path: str) -> bool:

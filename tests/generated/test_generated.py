@@ -9,7 +9,7 @@ from typing import Final
 
 import pytest
 
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 HERE: Final = Path(__file__).parent
 TOOLS: Final = HERE.parents[1] / ".venv/generators"

@@ -1,7 +1,7 @@
-"""The lists in `tests.support.quick` name existing paths, and cover every package."""
+"""The lists in `tests.support.plugins.quick` name existing paths, and cover every package."""
 
 from tests.support.checkout import ROOT
-from tests.support.quick import EXCLUDED, INCLUDED, TESTS, is_collected
+from tests.support.plugins.quick import EXCLUDED, INCLUDED, TESTS, is_collected
 
 
 def test_every_path_of_the_quick_run_exists() -> None:

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import sse_starlette
 
-from tests.support import node_probe
 from tests.support.checkout import PACKAGE
+from tests.support.nodes import node_probe
 
 
 def test_each_waiting_place_of_the_idle_probe_is_defined() -> None:

@@ -14,12 +14,12 @@ from aeorsync import Client
 from aeorsync.core.private.slots import Kdf
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import private_marker
-from tests.support import patches
-from tests.support.fast_kdf import derive_keys
-from tests.support.idle import await_idle
-from tests.support.mounted import MountProcess
-from tests.support.nodes import NodeProcess
-from tests.support.relay import Relay
+from tests.support.folders.mounted import MountProcess
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private.fast_kdf import derive_keys
+from tests.support.processes import patches
 
 PASSPHRASE = "a long enough passphrase"
 _NUMBERS = count()

@@ -15,14 +15,14 @@ import pytest
 from aeorsync import Client
 from aeorsync.config.values import Exit
 from aeorsync.runtime.clock import SystemClock, format_exact_time
-from tests.support.advice import find_recommended_command
+from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.recommended import advised
-from tests.support.idle import await_idle
-from tests.support.mounted import MountFailedError, MountProcess
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.ports import REFUSING_URL
-from tests.support.relay import Relay
-from tests.support.terminal import Terminal
+from tests.support.commands.terminal import Terminal
+from tests.support.folders.mounted import MountFailedError, MountProcess
+from tests.support.loopback.ports import REFUSING_URL
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 PASSPHRASE = "a long enough passphrase"
 _ROOTS = (f"/area {number}" for number in count())

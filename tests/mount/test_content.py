@@ -25,10 +25,10 @@ from aeorsync.mount.cache import BLOCK_SIZE, BlockCache
 from aeorsync.mount.content import ContentReader, FileReader, RemoteFile
 from aeorsync.runtime.system import files
 from aeorsync.wire.limits import KIB, MIB
-from tests.support.loops import until
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.private import PrivateFolderSetup
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.private.folders import PrivateFolderSetup
+from tests.support.timing.loops import until
 
 _NUMBERS = itertools.count()
 plain_only = pytest.mark.parametrize("server", ["plain"], indirect=True)

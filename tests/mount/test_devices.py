@@ -10,10 +10,10 @@ import pytest
 
 from aeorsync.config.values import Exit
 from tests.mount.places import error_of, files_in, read_or_none
-from tests.support.idle import await_idle
-from tests.support.mounted import MountProcess
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.relay import Relay
+from tests.support.folders.mounted import MountProcess
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 
 def https_url(relay: Relay) -> str:

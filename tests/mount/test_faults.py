@@ -13,11 +13,11 @@ import pytest
 
 from aeorsync.wire.limits import MIB
 from tests.mount.places import error_of, files_in, names_in, place_on
-from tests.support.idle import await_idle
-from tests.support.mounts import disk
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.relay import Relay
-from tests.support.small_disk import fill_disk, tmpfs
+from tests.support.disks.mounts import disk
+from tests.support.disks.small_disk import fill_disk, tmpfs
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 LARGE = random.Random(1).randbytes(3 * MIB)
 _SHUT_DOWN, _WITHOUT_FLUSH = 0x8004587D, 2

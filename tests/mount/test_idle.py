@@ -3,8 +3,8 @@
 import pytest
 
 from tests.mount.places import files_in, place_on
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess
 from tools.folders.clients import FolderProcess
 
 

@@ -20,9 +20,9 @@ from aeorsync.wire.limits import MIB
 from tests.folder.scenarios import sign_in_laptop
 from tests.mount.places import PASSPHRASE, Place, files_in, names_in, place_on
 from tests.support.api.public_links import CURL
-from tests.support.idle import await_idle
-from tests.support.mounted import copy_data
-from tests.support.nodes import NodeProcess, pair, pause, wait_until
+from tests.support.folders.mounted import copy_data
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, pair, pause, wait_until
 
 
 @pytest.fixture(scope="module")

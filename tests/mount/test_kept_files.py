@@ -4,7 +4,7 @@ from pathlib import Path
 
 from aeorsync.config.values import Exit
 from tests.mount.places import place_on
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 
 def test_kept_private_files_are_uploaded_unencrypted_only_after_unmark(tmp_path: Path) -> None:

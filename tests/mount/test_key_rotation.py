@@ -3,7 +3,7 @@
 from contextlib import ExitStack
 
 from tests.mount.places import files_in, place_on
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 from tests.support.seeded import seeded_bytes
 
 NAMES = ("edited", "deleted", "renamed", "folder/online", "theirs", "gone", "log", "untouched")

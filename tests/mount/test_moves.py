@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.mount.places import Place, place_on
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 
 @pytest.fixture(scope="module")

@@ -7,8 +7,8 @@ import pytest
 
 from aeorsync.errors import NotFoundError
 from tests.mount.places import place_on
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess
 
 DRAFT, THEIRS, OURS = b"draft\n", b"Bob's afternoon\ndraft\n", b"Ada's comma\ndraft\n"
 

@@ -11,8 +11,8 @@ import pytest
 
 from aeorsync.config.values import Exit
 from tests.mount.places import Place, place_on
-from tests.support.mounted import MountFailedError
-from tests.support.nodes import NodeProcess
+from tests.support.folders.mounted import MountFailedError
+from tests.support.nodes.processes import NodeProcess
 
 STRANGER, MEMBER, GROUP = 54321, 54322, 54323
 FILES = {"film.mkv": b"film", "album/photo.jpg": b"photo"}

@@ -14,9 +14,9 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.mount import past
 from aeorsync.mount.past import PastEntry, list_past
-from tests.support.fast_kdf import quick_stretch
 from tests.support.library.private_folders import chunks_of, moment, plant
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private.fast_kdf import quick_stretch
 
 __all__ = ["quick_stretch"]
 

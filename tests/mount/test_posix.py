@@ -14,7 +14,7 @@ import pytest
 
 from aeorsync.wire.limits import MIB
 from tests.mount.places import Place, files_in, names_in, place_on
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 
 @pytest.fixture(scope="module")

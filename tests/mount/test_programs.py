@@ -15,8 +15,8 @@ from typing import BinaryIO
 
 import pytest
 
-from tests.support.mounted import TIMEOUT_S, MountProcess
-from tests.support.nodes import NodeProcess
+from tests.support.folders.mounted import TIMEOUT_S, MountProcess
+from tests.support.nodes.processes import NodeProcess
 
 _ROOTS = (f"/area{number}" for number in count())
 _GIT_ENVIRONMENT = {

@@ -15,11 +15,11 @@ from aeorsync.folder.ledger.user_pauses import Pauses
 from aeorsync.runtime import private_marker
 from tests.mount.places import Place, error_of, files_in, place_on
 from tests.support.commands.recommended import advised
-from tests.support.desktop_page import computer_with_page
-from tests.support.idle import await_idle
-from tests.support.mounted import MountProcess, copy_data
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.relay import Relay
+from tests.support.desktop.page import computer_with_page
+from tests.support.folders.mounted import MountProcess, copy_data
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
 from tests.support.seeded import seeded_bytes
 
 

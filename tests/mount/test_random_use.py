@@ -17,10 +17,10 @@ import pytest
 
 from aeorsync.runtime import private_marker
 from tests.mount.places import Place, files_in, place_on
-from tests.support import patches
-from tests.support.idle import await_idle
-from tests.support.mounted import MountProcess
-from tests.support.nodes import NodeProcess
+from tests.support.folders.mounted import MountProcess
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess
+from tests.support.processes import patches
 
 SEEDS = range(int(os.environ.get("MOUNT_SEEDS", "4")))
 DIRECTORIES = ("d", "e", "d/d", "e/d")

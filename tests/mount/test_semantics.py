@@ -14,8 +14,8 @@ import pytest
 
 from aeorsync.wire.limits import KIB, MIB
 from tests.mount.places import Place, error_of, files_in, names_in, place_on, read_or_none
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 LARGE = random.Random(1).randbytes(3 * MIB)
 plain_only = pytest.mark.parametrize("place", ["plain"], indirect=True)

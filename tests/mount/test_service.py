@@ -12,8 +12,8 @@ from aeorsync.runtime.system import fuse
 from aeorsync.service.mounts import MountPoint
 from tests.mount.places import read_or_none
 from tests.support.commands.machines import CRONTAB, SYSTEMCTL, Machine, Make, machine
-from tests.support.mounted import skip_without_fuse
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.folders.mounted import skip_without_fuse
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 __all__ = ["machine"]
 

@@ -12,10 +12,10 @@ import pytest
 
 from aeorsync.wire.limits import KIB, MIB
 from tests.mount.places import Place, error_of, names_in, place_on
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.probed_client import SAME_MACHINE_VARIABLE
-from tests.support.small_disk import fill_disk, tmpfs
+from tests.support.disks.small_disk import fill_disk, tmpfs
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.probed_client import SAME_MACHINE_VARIABLE
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 DISK_SIZE = 32 * MIB
 RESERVE = DISK_SIZE // 8

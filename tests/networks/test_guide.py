@@ -11,14 +11,14 @@ from typing import Final
 import pytest
 
 from aeorsync.config.settings import Exit
+from tests.support.folders.mounted import skip_without_fuse
 from tests.support.messages import assert_mentions
-from tests.support.mounted import skip_without_fuse
 from tests.support.networks import programs
 from tests.support.networks.household import LAPTOP_AT_HOME, NAS
 from tests.support.networks.internet import Internet
 from tests.support.networks.machine import Machine
 from tests.support.networks.recipes import Recipe, section
-from tests.support.patches import patched
+from tests.support.processes.patches import patched
 from tests.support.seeded import seeded_bytes
 
 URL: Final = "https://nas.local:6830"

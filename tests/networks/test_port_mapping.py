@@ -5,9 +5,9 @@ import shlex
 import sys
 from pathlib import Path
 
-from tests.support import systemd_sandbox
 from tests.support.networks.internet import GATEWAY, HOME_PUBLIC, RENTED, Internet
 from tests.support.networks.router import Router
+from tests.support.processes import systemd_sandbox
 
 ROOT = Path(__file__).parents[2]
 USER_UNIT = ROOT / "aeorsync/runtime/system/linux/aeorsync-node.service"

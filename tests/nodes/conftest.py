@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.commands.processes import environment, hosts, node, run
-from tests.support.nodes import (
+from tests.support.nodes.processes import (
     Pair,
     pair,
 )

@@ -1,6 +1,7 @@
 """Common operations need no more Python calls and system calls than `counts.json` records.
 
-Unlike times, these counts do not depend on the machine's load; see `tests.support.counting`.
+Unlike times, these counts do not depend on the machine's load.
+See `tests.support.processes.counting`.
 """
 
 import json
@@ -21,9 +22,9 @@ import pytest
 
 from benchmarks.folder import make_tiny
 from tests.support.commands.machines import accept
-from tests.support.counting import Counts, Meter, await_sleeping, counted
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, pair, wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, pair, wait_until
+from tests.support.processes.counting import Counts, Meter, await_sleeping, counted
 from tests.support.seeded import seeded_bytes
 from tools.folders.clients import FolderProcess
 

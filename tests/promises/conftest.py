@@ -8,8 +8,8 @@ import pytest
 
 from aeorsync.runtime.concurrency import threads
 from tests.support.api.nodes import NodeClient, loop, run_node_with_client
-from tests.support.crews import InlineCrew
-from tests.support.repositories import memory_repository
+from tests.support.storage.repositories import memory_repository
+from tests.support.timing.crews import InlineCrew
 from tools.crashes.stories import scratch
 
 __all__ = ["loop"]

@@ -20,9 +20,9 @@ from aeorsync.storage.transfer.archive import ArchiveEncoder, Header
 from aeorsync.storage.transfer.importing import import_archive
 from aeorsync.wire.sync import KeyedEntry
 from tests.support.api.nodes import NodeClient
-from tests.support.cycles import cycle
-from tests.support.peer import FakePeer
-from tests.support.repositories import files, memory_repository
+from tests.support.cluster.cycles import cycle
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.repositories import files, memory_repository
 from tools.fuzz.bad_names import KEPT, NAMES, Name, Verdict
 from tools.fuzz.parser_table import version
 

@@ -13,7 +13,15 @@ from aeorsync.errors import AeorError
 from aeorsync.storage.changes.operations import delete, make_folder, rename
 from aeorsync.storage.changes.resolve import resolve
 from aeorsync.storage.repository import Repository
-from tests.support.repositories import entry_at, exchange, files, get, memory_repository, pull, put
+from tests.support.storage.repositories import (
+    entry_at,
+    exchange,
+    files,
+    get,
+    memory_repository,
+    pull,
+    put,
+)
 from tools.length import TIMES
 
 PATHS = ("/a", "/b", "/d/a", "/d/b", "/d")

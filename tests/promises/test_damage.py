@@ -22,11 +22,11 @@ from aeorsync.storage.data_folder import open_repository as open_folder
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import approve_key, load_or_create_key
-from tests.support.cloned_chunks import clone_contents
-from tests.support.cycles import random_bytes, remove
+from tests.support.cluster.cycles import random_bytes, remove
 from tests.support.messages import assert_mentions
-from tests.support.repositories import files, get, open_repository, put, take_snapshot
 from tests.support.seeded import seeded_bytes
+from tests.support.storage.cloned_chunks import clone_contents
+from tests.support.storage.repositories import files, get, open_repository, put, take_snapshot
 from tools.length import TIMES
 
 CASES = 30 * TIMES

@@ -20,11 +20,11 @@ from random import Random
 
 import pytest
 
-from tests.support import probed_client
-from tests.support.clock import SKEW, skewed
-from tests.support.command_runner import CommandRunner, runner
-from tests.support.idle import Activity, await_idle
-from tests.support.nodes import NodeProcess
+from tests.support.commands.command_runner import CommandRunner, runner
+from tests.support.nodes import probed_client
+from tests.support.nodes.idle import Activity, await_idle
+from tests.support.nodes.processes import NodeProcess
+from tests.support.timing.clock import SKEW, skewed
 
 __all__ = ["runner"]
 
@@ -66,7 +66,7 @@ class Laptop:
 
     def run(self, *words: str, code: int | None = 0, typed: str = "") -> str:
         """Run a command that must end with ``code`` (None for any); return its output."""
-        module = "tests.support.skewed_clock" if self.days_ago else "aeorsync"
+        module = "tests.support.timing.skewed_clock" if self.days_ago else "aeorsync"
         done = self.runner.run(
             [sys.executable, "-m", module, *words],
             input=typed.encode(),

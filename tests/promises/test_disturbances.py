@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.runtime.concurrency import threads
-from tests.support.crews import InlineCrew
+from tests.support.timing.crews import InlineCrew
 from tools.worlds.kinds import KINDS
 from tools.worlds.servers import Addresses
 from tools.worlds.truth import Truth

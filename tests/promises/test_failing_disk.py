@@ -21,11 +21,11 @@ import pytest
 from aeorsync.errors import CorruptError
 from aeorsync.server.http1 import RESERVED_FILES
 from aeorsync.storage.maintenance.verify import verify
-from tests.support.cycles import random_bytes
-from tests.support.failing_disk import SmallDisk, limit
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.repositories import get, open_repository, put
+from tests.support.cluster.cycles import random_bytes
+from tests.support.disks.failing_disk import SmallDisk, limit
+from tests.support.nodes.processes import NodeProcess, wait_until
 from tests.support.seeded import seeded_bytes
+from tests.support.storage.repositories import get, open_repository, put
 
 MANY = 200
 NO_ROOM = (

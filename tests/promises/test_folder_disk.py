@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.failing_disk import SmallDisk
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.disks.failing_disk import SmallDisk
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
 from tests.support.seeded import seeded_bytes
 from tools.folders.clients import FolderProcess
 

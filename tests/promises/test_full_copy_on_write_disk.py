@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import mounts
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.disks import mounts
+from tests.support.disks.small_disk import fill_flushed_disk
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
 from tests.support.seeded import seeded_bytes
-from tests.support.small_disk import fill_flushed_disk
 from tools.folders.clients import FolderProcess
 
 CONTENT = seeded_bytes(12_000_000)  # more than the node keeps in reserve on this disk

@@ -11,10 +11,10 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.errors import DiskFullError
-from tests.support.cycles import random_bytes
+from tests.support.cluster.cycles import random_bytes
+from tests.support.disks.small_disk import fill_disk, remove_files, tmpfs
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, is_active, wait_until
-from tests.support.small_disk import fill_disk, remove_files, tmpfs
+from tests.support.nodes.processes import NodeProcess, is_active, wait_until
 
 BIG = random_bytes(48 << 20)
 BODY = random_bytes(30_000)

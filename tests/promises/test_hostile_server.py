@@ -24,7 +24,7 @@ from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.wire.framing import Chunk, Codec
-from tests.support.hostile import HostileServer, Victim, diff_page, file_entry, link_entry
+from tests.support.folders.hostile import HostileServer, Victim, diff_page, file_entry, link_entry
 from tools.fuzz.bad_names import NAMES, Verdict
 from tools.length import TIMES
 

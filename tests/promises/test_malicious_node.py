@@ -13,10 +13,10 @@ from aeorsync.folder.observe import forgeries
 from aeorsync.folder.plan.holds import release_forged
 from aeorsync.runtime import randomness
 from aeorsync.wire.sync import VersionStatusReply
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, pair
-from tests.support.private import YEAR_MS, PrivateFolderSetup, SkewedClock, forged_paths
-from tests.support.synced_folders import RandomEditModel, tree
+from tests.support.folders.synced_folders import RandomEditModel, tree
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, pair
+from tests.support.private.folders import YEAR_MS, PrivateFolderSetup, SkewedClock, forged_paths
 from tools.crashes.stories import scratch
 from tools.length import TIMES
 

@@ -25,9 +25,9 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import encode_entry
 from tests.support.api.nodes import NodeClient, run_node_with_client
-from tests.support.clock import FakeClock
-from tests.support.repositories import memory_repository
 from tests.support.seeded import seeded_uuid
+from tests.support.storage.repositories import memory_repository
+from tests.support.timing.clock import FakeClock
 from tools.length import TIMES
 
 pytestmark = pytest.mark.usefixtures("one_thread")

@@ -9,7 +9,7 @@ import pytest
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.local_writer import OpenDirectories
 from aeorsync.folder.moves.on_disk import Rename, rename_all
-from tests.support.crash_recordings import left
+from tests.support.disks.crash_recordings import left
 from tools.crashes.folder import STORIES, FolderStory
 from tools.crashes.stories import cut_everywhere, cut_here_and_there, record
 from tools.disk.disk import RecordedDisk

@@ -11,8 +11,8 @@ from blake3 import blake3
 from msgspec import msgpack
 from nacl.bindings import crypto_aead_xchacha20poly1305_ietf_encrypt as encrypt
 
-from tests.support import second_reader
-from tests.support.second_reader import (
+from tests.support.private import second_reader
+from tests.support.private.second_reader import (
     RECORDS,
     File,
     Key,

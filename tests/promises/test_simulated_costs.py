@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from aeorsync.core.replication.topology import Topology
-from tests.support.virtual_loop import Loop
+from tests.support.timing.virtual_loop import Loop
 from tools.simulation.costs import Scenario, describe, measure_costs
 from tools.simulation.lines import Lines, request_head_size
 

@@ -16,8 +16,8 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.wire.framing import Codec, Kind, encode, encode_chunk
 from aeorsync.wire.limits import MAX_CHUNK, MIB
 from aeorsync.wire.sync import FRAMES_TYPE
-from tests.support.nodes import NodeProcess, root_of, wait_until
-from tests.support.raw_http import request_head, resident_bytes, send_raw
+from tests.support.loopback.raw_http import request_head, resident_bytes, send_raw
+from tests.support.nodes.processes import NodeProcess, root_of, wait_until
 from tests.support.seeded import seeded_bytes
 
 STREAMS = 300

@@ -5,9 +5,9 @@ from random import Random
 
 import pytest
 
-from tests.support import slices
-from tests.support.command_runner import CommandRunner, runner
-from tests.support.mounted import skip_without_fuse
+from tests.support.commands.command_runner import CommandRunner, runner
+from tests.support.folders import slices
+from tests.support.folders.mounted import skip_without_fuse
 from tools.folders.trees import Leaf, Seen
 from tools.product.drawing import draw_features
 from tools.product.model import ContentRegistry, Model, PublicLink

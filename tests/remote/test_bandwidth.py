@@ -9,7 +9,7 @@ from aeorsync.client.call import connect
 from aeorsync.errors import ResponseTimeoutError
 from aeorsync.remote.bandwidth import BandwidthLimit, LimitedConnection
 from aeorsync.remote.connection import Connection
-from tests.support.loops import now, run
+from tests.support.timing.loops import now, run
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -21,9 +21,9 @@ from aeorsync.errors import (
 )
 from aeorsync.remote import messages
 from aeorsync.remote.connection import Connection
-from tests.support.loops import run
-from tests.support.peer import Body, make_response, stream_pieces
-from tests.support.ports import REFUSING_URL
+from tests.support.cluster.peer import Body, make_response, stream_pieces
+from tests.support.loopback.ports import REFUSING_URL
+from tests.support.timing.loops import run
 
 
 def call(

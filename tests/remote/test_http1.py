@@ -14,8 +14,8 @@ from aeorsync.remote.messages import Request
 from aeorsync.runtime.long_body import FLUSH_DELAY_S
 from aeorsync.wire.limits import KIB, MIB
 from tests.remote.servers import OK, Serve, Server, serving
-from tests.support.cycles import random_bytes
-from tests.support.loops import run
+from tests.support.cluster.cycles import random_bytes
+from tests.support.timing.loops import run
 
 BODY = random_bytes(3 * MIB + 123)
 HEAD = b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(BODY)

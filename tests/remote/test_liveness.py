@@ -16,7 +16,7 @@ from aeorsync.remote.pool import ConnectionPool
 from aeorsync.remote.trust import system_trust
 from aeorsync.runtime.clock import SystemClock
 from tests.remote.servers import OK, Serve, Server, serving
-from tests.support.peer import stream_pieces
+from tests.support.cluster.peer import stream_pieces
 
 TIMES = LivenessTimeouts(reused_s=0.1, first_s=0.2, probe_s=0.3, lost_s=1.0)
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"

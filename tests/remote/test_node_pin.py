@@ -10,7 +10,7 @@ import pytest
 from aeorsync.errors import NodeChangedError
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import Request
-from tests.support.peer import make_response
+from tests.support.cluster.peer import make_response
 
 HEADER = "X-AeorSync-Pin"
 OLD_NODE = ""

@@ -23,8 +23,8 @@ from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk, Codec, Kind, encode, encode_chunk
 from aeorsync.wire.peers import ClockReadings, Heartbeat, HelloEvent, JoinRequest, RootChangedEvent
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE, DiffEnd, DiffHeader, pack
-from tests.support.loops import run
-from tests.support.peer import Body, encode_event, stream_pieces
+from tests.support.cluster.peer import Body, encode_event, stream_pieces
+from tests.support.timing.loops import run
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 HEADER = encode(Kind.HEADER, pack(DiffHeader(5, 6, "00", "1")))

@@ -16,8 +16,8 @@ from aeorsync.remote.messages import Request
 from aeorsync.remote.trust import load_trust
 from aeorsync.runtime.system import processes
 from tests.remote.servers import OK, Server, listening, serving
-from tests.support.certificates import CertificateAuthority
-from tests.support.loops import until
+from tests.support.loopback.certificates import CertificateAuthority
+from tests.support.timing.loops import until
 
 
 async def test_concurrent_requests_are_limited_to_the_pool_size() -> None:

@@ -7,8 +7,8 @@ import pytest
 from aeorsync.errors import AeorError, BadRequestError, UnavailableError
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.proxies import proxy_for
-from tests.support.forward_proxy import ForwardProxy
-from tests.support.ports import free_port
+from tests.support.loopback.forward_proxy import ForwardProxy
+from tests.support.loopback.ports import free_port
 
 HTTP, HTTPS = "http://nas.example:6830", "https://nas.example"
 

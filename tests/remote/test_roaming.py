@@ -24,7 +24,7 @@ from aeorsync.remote.address_cache import (
     parse_address_list,
 )
 from tests.remote.fake_cluster import FOREIGN, OURS, FakeAddress, FakeCluster, node_of
-from tests.support import certificates
+from tests.support.loopback import certificates
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from aeorsync.runtime.concurrency.upload_limit import UploadLimit
 from aeorsync.wire.framing import Codec, Kind, encode, encode_chunk
 from aeorsync.wire.push import OfferHeader
 from aeorsync.wire.sync import pack
-from tests.support.loops import now, run
+from tests.support.timing.loops import now, run
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

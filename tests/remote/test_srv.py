@@ -5,8 +5,8 @@ import pytest
 from aeorsync.core.addresses import SrvService, parse_service
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.remote.srv import resolve_service
-from tests.support.loops import run
-from tests.support.name_server import NameServer
+from tests.support.loopback.name_server import NameServer
+from tests.support.timing.loops import run
 
 
 def test_hosts_come_by_priority_then_weight_and_none_for_a_service_that_is_not_offered() -> None:

@@ -14,9 +14,9 @@ from aeorsync.errors import RevokedError, UnavailableError, UntrustedError
 from aeorsync.remote.ca_bootstrap import fetch_untrusted_ca
 from aeorsync.remote.trust import MemberTrust, load_trust, system_trust, tls_error, trust_cluster
 from tests.remote.servers import OK, Server, listening, serving
-from tests.support import certificates
+from tests.support.loopback import certificates
+from tests.support.loopback.ports import free_port
 from tests.support.messages import assert_mentions
-from tests.support.ports import free_port
 
 OURS, FOREIGN = (CertificateAuthority(SigningKey(letter * 32)) for letter in (b"k", b"f"))
 

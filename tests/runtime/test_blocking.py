@@ -14,7 +14,7 @@ import pytest
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency import threads
-from tests.support.nodes import wait_until
+from tests.support.nodes.processes import wait_until
 
 
 async def test_a_call_runs_in_a_thread_with_the_callers_context() -> None:

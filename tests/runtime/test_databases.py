@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from aeorsync.runtime import databases
-from tests.support import mounts
+from tests.support.disks import mounts
+from tests.support.disks.small_disk import fill_flushed_disk
 from tests.support.messages import assert_mentions
-from tests.support.nodes import wait_until
-from tests.support.small_disk import fill_flushed_disk
+from tests.support.nodes.processes import wait_until
 
 pytestmark = pytest.mark.starts_process
 

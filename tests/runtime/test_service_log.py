@@ -16,8 +16,8 @@ from aeorsync.cli.devices.service import node_service, sync_service
 from aeorsync.config.settings import Exit
 from aeorsync.runtime import service_log
 from aeorsync.runtime.system.posix.cron import Cron
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.ports import free_port
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 ROOT = Path(__file__).parents[2]
 AS_ON_A_MAC = {

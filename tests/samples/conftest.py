@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.nodes import NodeProcess
-from tests.support.samples import Sample, archives, name_of
+from tests.support.nodes.processes import NodeProcess
+from tests.support.storage.samples import Sample, archives, name_of
 
 pytest.register_assert_rewrite("tests.samples.opening")
 

@@ -30,10 +30,10 @@ import httpx
 from blake3 import blake3
 
 from tests.search import samples as documents
-from tests.support import postgres
-from tests.support.aeordb import AeorDB, serving
-from tests.support.buckets import S3Server
-from tests.support.nodes import NodeProcess, is_active, pair, root_of, wait_until
+from tests.support.aeordb.fake_node import AeorDB, serving
+from tests.support.nodes.processes import NodeProcess, is_active, pair, root_of, wait_until
+from tests.support.storage import postgres
+from tests.support.storage.buckets import S3Server
 
 LARGE = 20 << 20
 EXPORTS = (("all",), ("monday", "--snapshot", "monday"), ("since-monday", "--from", "monday"))
@@ -225,7 +225,7 @@ def moved(base: Path, world: Path) -> dict[str, object]:
 
 def rotation(base: Path, world: Path) -> dict[str, object]:
     """Store a node with a pending rotation, and a peer that was away; return the keys."""
-    from tests.support.idle import await_idle  # noqa: PLC0415  # older releases lack it
+    from tests.support.nodes.idle import await_idle  # noqa: PLC0415  # older releases lack it
 
     with (
         NodeProcess(base / "lost", "--name", "lost") as lost,
@@ -248,7 +248,7 @@ def rotation(base: Path, world: Path) -> dict[str, object]:
 def mounts(base: Path, world: Path) -> dict[str, object]:
     """Store a plain and a private mount with unsent changes, and their node; return the facts."""
     from aeorsync import Client  # noqa: PLC0415
-    from tests.support.mounted import MountProcess  # noqa: PLC0415  # older releases lack it
+    from tests.support.folders.mounted import MountProcess  # noqa: PLC0415  # older releases lack it
 
     with NodeProcess(base / "node") as node, ExitStack() as stack:
         client = stack.enter_context(Client(node.url, node.key))

@@ -14,9 +14,9 @@ import httpx
 from blake3 import blake3
 
 from aeorsync.folder.ledger.registry import FolderRegistry
-from tests.support.clock import skewed
-from tests.support.nodes import NodeProcess
-from tests.support.samples import Sample
+from tests.support.nodes.processes import NodeProcess
+from tests.support.storage.samples import Sample
+from tests.support.timing.clock import skewed
 
 TERMS = "address bandwidth_limit compression direction enabled excludes label node_id sync_paths"
 """The stored settings of a peer connection. Its other fields are transient status."""

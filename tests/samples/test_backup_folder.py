@@ -8,8 +8,8 @@ import pytest
 
 from aeorsync.storage.backup.destination import SECRET_FILES
 from aeorsync.storage.backup.inspection import read_origin
-from tests.support.backups import back_up, opened
-from tests.support.repositories import files
+from tests.support.storage.backups import back_up, opened
+from tests.support.storage.repositories import files
 
 
 @pytest.mark.starts_process

@@ -10,9 +10,9 @@ import pytest
 from aeorsync.cli.admin import relocation
 from aeorsync.storage.maintenance.verify import verify
 from tests.storage.stores import pack_files
-from tests.support.backups import back_up, opened, read_files
-from tests.support.cloned_chunks import format_version
-from tests.support.repositories import files
+from tests.support.storage.backups import back_up, opened, read_files
+from tests.support.storage.cloned_chunks import format_version
+from tests.support.storage.repositories import files
 
 FILES = {
     "/note": b"an ordinary record" * 100,

@@ -14,9 +14,9 @@ from blake3 import blake3
 
 from aeorsync import Client
 from tests.samples.opening import run, seen_on, settle_in
-from tests.support.clock import skewed
-from tests.support.nodes import NodeProcess
-from tests.support.samples import Sample, of_kind
+from tests.support.nodes.processes import NodeProcess
+from tests.support.storage.samples import Sample, of_kind
+from tests.support.timing.clock import skewed
 
 pytestmark = of_kind("household")
 

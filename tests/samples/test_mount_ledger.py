@@ -8,9 +8,9 @@ from msgspec.structs import replace
 
 from aeorsync import Client
 from aeorsync.service.mounts import MountPoint, mount_states
-from tests.support.mounted import MountProcess
-from tests.support.nodes import NodeProcess
-from tests.support.samples import Sample, of_kind
+from tests.support.folders.mounted import MountProcess
+from tests.support.nodes.processes import NodeProcess
+from tests.support.storage.samples import Sample, of_kind
 
 pytestmark = of_kind("mounts")
 

@@ -6,8 +6,8 @@ from contextlib import closing
 import pytest
 
 from tests.samples.opening import run, settle_in
-from tests.support.nodes import NodeProcess
-from tests.support.samples import Sample, of_kind
+from tests.support.nodes.processes import NodeProcess
+from tests.support.storage.samples import Sample, of_kind
 
 pytestmark = of_kind("moved")
 

@@ -5,8 +5,8 @@ from contextlib import suppress
 
 import httpx
 
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.samples import Sample, of_kind
+from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.storage.samples import Sample, of_kind
 
 pytestmark = of_kind("rotation")
 

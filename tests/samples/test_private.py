@@ -6,8 +6,8 @@ from pathlib import Path
 
 from blake3 import blake3
 
-from tests.support import second_reader
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private import second_reader
 from tools.folders.clients import FolderProcess
 
 SAMPLE = Path(__file__).with_name("private-1.aeorsync-export")

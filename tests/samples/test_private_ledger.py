@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from tests.samples.opening import FILES, differences, run, seen_on, settle_in
-from tests.support import second_reader
-from tests.support.nodes import NodeProcess
-from tests.support.samples import Sample, of_kind
-from tests.support.synced_folders import tree
+from tests.support.folders.synced_folders import tree
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private import second_reader
+from tests.support.storage.samples import Sample, of_kind
 from tools.folders.clients import FolderProcess
 
 pytestmark = of_kind("private")

@@ -18,10 +18,10 @@ from tests.samples.opening import (
     seen_on,
     settle_in,
 )
-from tests.support.aeordb import serving
-from tests.support.nodes import NodeFailedError, NodeProcess, wait_until
-from tests.support.samples import Sample
-from tests.support.synced_folders import tree
+from tests.support.aeordb.fake_node import serving
+from tests.support.folders.synced_folders import tree
+from tests.support.nodes.processes import NodeFailedError, NodeProcess, wait_until
+from tests.support.storage.samples import Sample
 
 
 def test_node_returns_the_recorded_responses(sample: Sample) -> None:

@@ -9,10 +9,10 @@ import psycopg
 import pytest
 
 from tests.samples.opening import assert_same_answers, hash_of
-from tests.support.buckets import S3Server
-from tests.support.nodes import NodeProcess
-from tests.support.postgres import running_postgres
-from tests.support.samples import Sample, of_kind
+from tests.support.nodes.processes import NodeProcess
+from tests.support.storage.buckets import S3Server
+from tests.support.storage.postgres import running_postgres
+from tests.support.storage.samples import Sample, of_kind
 
 pytestmark = of_kind("shared")
 

@@ -27,7 +27,7 @@ def test_fine(): pass
 
 def run_suite(folder: Path, *arguments: str) -> tuple[int, list[str]]:
     """Return the exit code and the lines of a small suite that runs on two workers."""
-    shutil.copy(ROOT / "tests/support/prerequisites.py", folder / "conftest.py")
+    shutil.copy(ROOT / "tests/support/plugins/prerequisites.py", folder / "conftest.py")
     for name, source in MODULES.items():
         (folder / name).write_text(source)
     environment = {name: text for name, text in os.environ.items() if "PYTEST" not in name}

@@ -8,9 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.processes import Command, forkable_command, has_same_interpreter_settings
+from tests.support.processes.forking import (
+    Command,
+    forkable_command,
+    has_same_interpreter_settings,
+)
 
-SHOW = [sys.executable, "-m", "tests.support.print_inputs"]
+SHOW = [sys.executable, "-m", "tests.support.processes.print_inputs"]
 
 
 def plain(words: list[str], folder: Path) -> subprocess.CompletedProcess[str]:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.quick import TESTS, is_collected
+from tests.support.plugins.quick import TESTS, is_collected
 from tools.install_options import install_options
 
 ROOT = TESTS.parent
@@ -55,12 +55,12 @@ def test_unmarked_fixture(program): pass
 def test_a_test_that_starts_a_process_is_deselected_if_marked_and_fails_if_not(
     tmp_path: Path, options: list[str], summary: str
 ) -> None:
-    for folder in ("support", "core"):
-        (tmp_path / folder).mkdir()
-    shutil.copy(TESTS / "support/quick.py", tmp_path / "support")
+    for folder in ("support/plugins", "core"):
+        (tmp_path / folder).mkdir(parents=True)
+    shutil.copy(TESTS / "support/plugins/quick.py", tmp_path / "support/plugins")
     (tmp_path / "core/test_sample.py").write_text(SAMPLE)
     done = subprocess.run(
-        [sys.executable, "-m", "pytest", "-q", "-p", "support.quick", *options],
+        [sys.executable, "-m", "pytest", "-q", "-p", "support.plugins.quick", *options],
         cwd=tmp_path,
         env=os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
         capture_output=True,

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.wine import WINE_VARIABLE
+from tests.support.windows.wine import WINE_VARIABLE
 
 ROOT = Path(__file__).parents[2]
 TOOLS = "tools/windows"

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.search import IndexedRepository
+from tests.support.storage.search import IndexedRepository
 
 
 @pytest.fixture

@@ -13,8 +13,8 @@ from aeorsync.search import finder
 from aeorsync.search.finder import FoundIn, SearchCursor, path_hints
 from aeorsync.search.index import HEAD_CHARS
 from aeorsync.search.words import name_tokens
-from tests.support.repositories import put
-from tests.support.search import IndexedRepository
+from tests.support.storage.repositories import put
+from tests.support.storage.search import IndexedRepository
 
 NAMES = st.text("aB1 ._-e\u0301é\u200d会ß<\u0338", min_size=1, max_size=6)
 

@@ -12,8 +12,8 @@ from aeorsync.search.database import Counts, full_text
 from aeorsync.search.index_updater import RETRY_DELAY_MS
 from aeorsync.storage.changes.operations import delete, rename
 from tests.search import samples
-from tests.support.repositories import exchange, memory_repository, put
-from tests.support.search import IndexedRepository
+from tests.support.storage.repositories import exchange, memory_repository, put
+from tests.support.storage.search import IndexedRepository
 
 
 def change(kept: IndexedRepository, operation: object) -> None:

@@ -18,9 +18,9 @@ from aeorsync.search.finder import Finder, SearchCursor, SearchQuery
 from aeorsync.search.service import SearchService
 from aeorsync.search.words import parse_query
 from aeorsync.storage.commit.writer import Committed
-from tests.support.repositories import put
-from tests.support.search import IndexedRepository, InProcessIndexer
-from tests.support.small_disk import fill_disk, tmpfs
+from tests.support.disks.small_disk import fill_disk, tmpfs
+from tests.support.storage.repositories import put
+from tests.support.storage.search import IndexedRepository, InProcessIndexer
 
 
 @pytest.fixture

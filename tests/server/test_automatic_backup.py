@@ -13,7 +13,7 @@ from aeorsync.api.state.backups import BackupMonitor, BackupStatus
 from aeorsync.runtime.system import processes
 from aeorsync.server import automatic_backup
 from aeorsync.storage.backup.state import BackupState, write_state
-from tests.support.clock import AdjustableClock
+from tests.support.timing.clock import AdjustableClock
 
 HOUR_S, DAY_S = 3600, 86_400
 

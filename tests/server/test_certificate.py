@@ -13,7 +13,7 @@ from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError
 from aeorsync.remote.trust import trust_cluster
 from aeorsync.server.certificate import OwnCertificate
-from tests.support.clock import FakeClock
+from tests.support.timing.clock import FakeClock
 
 DAY_MS = 86_400_000
 NOW = 1_800_000_000_000

@@ -11,7 +11,7 @@ from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError
 from aeorsync.server import first_contact
 from aeorsync.server.first_contact import UnknownAuthorityError, establish_join_trust
-from tests.support.loops import run
+from tests.support.timing.loops import run
 
 ADDRESS = "https://nas:6830"
 SHOWN = CertificateAuthority(SigningKey(b"k" * 32)).certificate

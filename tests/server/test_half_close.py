@@ -10,7 +10,7 @@ from starlette.types import Receive, Scope, Send
 from aeorsync.server import half_close
 from aeorsync.server.http1 import LONG_BODY_BYTES
 from tests.server.site import GET, IN_ASYNCIO, Site, serving, statuses
-from tests.support.loops import until
+from tests.support.timing.loops import until
 
 PUT = b"PUT /body HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n"
 REQUESTS = {

@@ -17,7 +17,7 @@ from aeorsync.server import body_protocol, http1
 from aeorsync.server.http1 import LONG_BODY_BYTES, RequestBody
 from aeorsync.wire import limits
 from tests.server.site import GET, LAST, Site, refusal, statuses
-from tests.support.loops import until
+from tests.support.timing.loops import until
 
 CHUNKED = b"PUT /body HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
 CLOSE = b"Host: x\r\nConnection: close\r\n"

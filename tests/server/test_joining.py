@@ -5,8 +5,8 @@ from pathlib import Path
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.server.open_data import is_join_needed
 from aeorsync.storage.data_folder import DataFolder, GrantedJoin
-from tests.support.loops import run
-from tests.support.repositories import memory_repository
+from tests.support.storage.repositories import memory_repository
+from tests.support.timing.loops import run
 
 
 def test_restart_with_the_old_join_address_does_not_rejoin_the_old_cluster(tmp_path: Path) -> None:

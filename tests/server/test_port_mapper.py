@@ -18,7 +18,7 @@ from aeorsync.remote.routers.upnp_services import MAX_REQUESTS, MAX_RESPONSE_SIZ
 from aeorsync.server import port_mapper
 from aeorsync.server.port_mapper import PortMapper
 from aeorsync.wire.port_mapping import PortMappingStatus
-from tests.support.fake_router import (
+from tests.support.loopback.fake_router import (
     LOOPBACK,
     PROTOCOLS,
     SERVICE,

@@ -12,7 +12,7 @@ import requests
 from aeorsync.config.settings import load
 from aeorsync.server import public_address
 from aeorsync.wire.public_address import PublicAddressRequest
-from tests.support.clock import FakeClock
+from tests.support.timing.clock import FakeClock
 
 REQUEST = PublicAddressRequest(name="home.example.org", agrees_to_terms=True)
 MINUTE_MS = 60_000

@@ -21,8 +21,8 @@ from tests.storage.stores import (
     pack_files,
     put_durable_chunks,
 )
-from tests.support.cloned_chunks import clone_file, copying_clones
-from tests.support.cycles import random_bytes
+from tests.support.cluster.cycles import random_bytes
+from tests.support.storage.cloned_chunks import clone_file, copying_clones
 
 pytestmark = pytest.mark.anyio
 

@@ -19,8 +19,8 @@ from aeorsync.server.http1 import BoundedProtocol
 from aeorsync.wire.dates import format_date
 from aeorsync.wire.limits import KIB, MIB
 from tests.server.site import GET, IN_ASYNCIO, LAST, Site, statuses
-from tests.support.clock import FakeClock
-from tests.support.loops import until
+from tests.support.timing.clock import FakeClock
+from tests.support.timing.loops import until
 
 PIECES = (b"a" * 10, b"b" * 300_000, b"c" * 70_000, b"", b"d" * 65_535, b"e" * 2_000_000)
 PUT = b"PUT / HTTP/1.1\r\nHost: x\r\n"

@@ -23,8 +23,8 @@ from aeorsync.server.web_server import listen
 from aeorsync.wire import limits
 from aeorsync.wire.limits import MIB
 from tests.server.site import GET, Site, serving, statuses
-from tests.support.certificates import CertificateAuthority
-from tests.support.loops import until
+from tests.support.loopback.certificates import CertificateAuthority
+from tests.support.timing.loops import until
 
 V4 = socket.AF_INET, "127.0.0.1"
 V6 = socket.AF_INET6, "::1"

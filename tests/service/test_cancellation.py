@@ -15,8 +15,8 @@ from aeorsync.remote.bandwidth import BandwidthLimit
 from aeorsync.service import runner
 from aeorsync.service.runner import FolderRunner, SyncOptions
 from aeorsync.service.screen import Screen
-from tests.support.loops import run, until
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
+from tests.support.timing.loops import run, until
 
 
 @pytest.mark.parametrize(("module", "lock"), [(runner, "FolderLock"), (session, "PairLock")])

@@ -9,9 +9,9 @@ import pytest
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared import packs, pending
 from tests.storage.shared.backends import SharedBackend
-from tests.support.clock import FakeClock
-from tests.support.postgres import PostgresServer, running_postgres
-from tests.support.repositories import memory_repository
+from tests.support.storage.postgres import PostgresServer, running_postgres
+from tests.support.storage.repositories import memory_repository
+from tests.support.timing.clock import FakeClock
 
 
 @pytest.fixture

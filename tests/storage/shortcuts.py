@@ -12,8 +12,8 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.store.base import StoredChunk
 from tests.storage.stores import lose_chunks
-from tests.support.cycles import put_large
-from tests.support.repositories import commit_operation, entry_at, put
+from tests.support.cluster.cycles import put_large
+from tests.support.storage.repositories import commit_operation, entry_at, put
 
 
 def winner(node: Repository, path: str) -> Version:

@@ -23,9 +23,9 @@ from aeorsync.storage.chunk_index import RETRY_MS, ChunkIndex
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from tests.storage.shortcuts import texts
-from tests.support.clock import FakeClock
-from tests.support.repositories import commit_operation, open_repository, put, put_many
 from tests.support.seeded import seeded_bytes
+from tests.support.storage.repositories import commit_operation, open_repository, put, put_many
+from tests.support.timing.clock import FakeClock
 
 ACCESS = Access.from_rule_lists([[("/open/**", "-r------"), ("/single", "-r------")]])
 

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.core.versions import Dot, Entry
-from tests.support.repositories import entry_at, exchange, memory_repository, pull, put
+from tests.support.storage.repositories import entry_at, exchange, memory_repository, pull, put
 
 WORDS = st.sampled_from(["put", "edit", "edit", "read", "pull"])
 

@@ -17,7 +17,7 @@ from aeorsync.storage.signing_key import (
     load_or_create_key,
     replace_key_on_leave,
 )
-from tests.support.repositories import memory_repository, put
+from tests.support.storage.repositories import memory_repository, put
 
 FILE = Path("/etc/aeorsync/identity")
 

@@ -34,8 +34,8 @@ from tests.storage.stores import (
     next_head,
     put_durable_chunks,
 )
-from tests.support.clock import FakeClock
-from tests.support.memory_store import MemoryStore
+from tests.support.storage.memory_store import MemoryStore
+from tests.support.timing.clock import FakeClock
 
 A, B = chunk(b"a"), chunk(b"b")
 NONE, NAME = b"x" * 32, b"n" * 32

@@ -21,8 +21,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.history import history
 from aeorsync.storage.text_merges import commit_merge, compute_merge, plan_merge
 from aeorsync.storage.tree.snapshot_records import REPLACED, RESOLVED
-from tests.support.clock import FakeClock
-from tests.support.repositories import (
+from tests.support.storage.repositories import (
     commit_operation,
     entry_at,
     exchange,
@@ -31,6 +30,7 @@ from tests.support.repositories import (
     pull,
     put,
 )
+from tests.support.timing.clock import FakeClock
 
 PATH = parse("/note.txt")
 TEXTS: dict[bytes, bytes] = {}

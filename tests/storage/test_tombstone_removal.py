@@ -12,7 +12,7 @@ from aeorsync.storage.changes.operations import FileState, delete, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflicts
-from tests.support.repositories import (
+from tests.support.storage.repositories import (
     commit_operation,
     entry_at,
     exchange,

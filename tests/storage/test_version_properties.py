@@ -15,7 +15,13 @@ from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
 from aeorsync.storage.snapshots.snapshots import retained_roots
 from tests.storage.shortcuts import commit_alone, snapshot, texts, tree_nodes
-from tests.support.repositories import commit_operation, entry_at, files, open_repository, put
+from tests.support.storage.repositories import (
+    commit_operation,
+    entry_at,
+    files,
+    open_repository,
+    put,
+)
 
 PATHS = ("/a", "/d/b", "/d/e/c", "/z")
 NAMES = ("one", "two", "three")

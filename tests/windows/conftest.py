@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.nodes import NodeProcess
-from tests.support.wine import WINE_VARIABLE, WindowsUser, allow_separate_profiles
+from tests.support.nodes.processes import NodeProcess
+from tests.support.windows.wine import WINE_VARIABLE, WindowsUser, allow_separate_profiles
 
 collect_ignore_glob = [] if WINE_VARIABLE in os.environ else ["test_*.py"]
 

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.wine import WindowsUser
+from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.windows.wine import WindowsUser
 
 RUN_KEY = r"Software\Microsoft\Windows\CurrentVersion\Run"
 # Like Explorer at login, this passes the value to CreateProcess unchanged.

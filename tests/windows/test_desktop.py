@@ -2,8 +2,8 @@
 
 import httpx
 
-from tests.support.nodes import NodeProcess
-from tests.support.wine import WindowsUser
+from tests.support.nodes.processes import NodeProcess
+from tests.support.windows.wine import WindowsUser
 
 READ_ENTRIES = r"""
     import json, winreg

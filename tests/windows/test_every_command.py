@@ -14,9 +14,9 @@ import pytest
 from aeorsync import Client
 from aeorsync.config.settings import Exit
 from tests.support.commands.catalog import COMMANDS
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.ports import REFUSING_URL
-from tests.support.wine import WindowsUser
+from tests.support.loopback.ports import REFUSING_URL
+from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.windows.wine import WindowsUser
 
 NOT_RUN_HERE = {
     "test_autostart.py runs it": (

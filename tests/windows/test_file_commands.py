@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from aeorsync import Client
-from tests.support.nodes import NodeProcess
-from tests.support.wine import AEORSYNC, WindowsUser, windows_path
+from tests.support.nodes.processes import NodeProcess
+from tests.support.windows.wine import AEORSYNC, WindowsUser, windows_path
 
 BINARY = b"line\r\nline\n\x1a\0\xff"
 LARGE = bytes(8 * 1024 * 1024 + 1)

@@ -1,7 +1,7 @@
 """The package loads on Windows."""
 
 from tests.support.checkout import PACKAGE, ROOT
-from tests.support.wine import WindowsUser
+from tests.support.windows.wine import WindowsUser
 
 UNIX_ONLY = (
     "aeorsync.runtime.system.linux",

@@ -17,8 +17,8 @@ import pytest
 
 from aeorsync import Client, __version__
 from tests.support.checkout import ROOT, repository_files
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.wine import (
+from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.windows.wine import (
     WINDOWS_PYTHON,
     WindowsProcess,
     WindowsUser,

@@ -16,9 +16,14 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import aeorsync
-from tests.support.nodes import NodeProcess, await_peer_connections, have_same_tree, wait_until
-from tests.support.windows_node import WindowsNode
-from tests.support.wine import WindowsUser, windows_path
+from tests.support.nodes.processes import (
+    NodeProcess,
+    await_peer_connections,
+    have_same_tree,
+    wait_until,
+)
+from tests.support.windows.windows_node import WindowsNode
+from tests.support.windows.wine import WindowsUser, windows_path
 
 LARGE = random.Random(1).randbytes(6 << 20)
 

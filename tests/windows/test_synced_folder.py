@@ -12,8 +12,8 @@ import pytest
 
 from aeorsync import Client
 from tests.folder.scenarios import NO_DELETE_LIMIT, Person
-from tests.support.nodes import NodeProcess
-from tests.support.wine import WindowsUser
+from tests.support.nodes.processes import NodeProcess
+from tests.support.windows.wine import WindowsUser
 
 PRINT_SHORT_NAME = """
     import ctypes, sys

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.wine import WindowsProcess, WindowsUser, windows_path
+from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.windows.wine import WindowsProcess, WindowsUser, windows_path
 
 WITH_FREQUENT_SCANS = """
     from aeorsync.cli.entry import main

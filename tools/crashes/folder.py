@@ -42,14 +42,14 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from tests.support.api.nodes import running
-from tests.support.clock import FakeClock
-from tests.support.crews import InlineCrew
-from tests.support.cycles import random_bytes
-from tests.support.folders import AheadClock
-from tests.support.loops import run
-from tests.support.memory_store import MemoryStore
+from tests.support.cluster.cycles import random_bytes
+from tests.support.folders.local import AheadClock
+from tests.support.folders.synced_folders import Tree, _comparable_tree, tree
 from tests.support.restricted.systems import is_marker
-from tests.support.synced_folders import Tree, _comparable_tree, tree
+from tests.support.storage.memory_store import MemoryStore
+from tests.support.timing.clock import FakeClock
+from tests.support.timing.crews import InlineCrew
+from tests.support.timing.loops import run
 from tools.crashes.stories import Looks, Moment
 from tools.disk.disk import RecordedDisk
 

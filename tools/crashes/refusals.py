@@ -20,7 +20,7 @@ from pathlib import Path
 from aeorsync.errors import AeorError, UnavailableError
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
-from tests.support.repositories import files
+from tests.support.storage.repositories import files
 from tools.crashes import store
 from tools.crashes.folder import FolderStory
 from tools.crashes.store import Seen, Store, StoreStory, is_one_of, see

@@ -39,9 +39,7 @@ from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.rotation_files import RotationFiles
 from aeorsync.storage.signing_key import JOINED, fingerprint, load_or_create_key
-from tests.support.loops import run
-from tests.support.repositories import files, put
-from tests.support.rotations import (
+from tests.support.cluster.rotations import (
     CLEANUP,
     LOST,
     NEW,
@@ -54,6 +52,8 @@ from tests.support.rotations import (
     SENDER,
     known_nodes,
 )
+from tests.support.storage.repositories import files, put
+from tests.support.timing.loops import run
 from tools.crashes.refusals import Refusal, Refuser, each
 from tools.crashes.start import MEMBER, make_settings
 from tools.crashes.stories import Moment

@@ -29,8 +29,8 @@ from aeorsync.server.open_data import OpenedData
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.signing_key import fingerprint
 from aeorsync.wire.peers import JoinReply
-from tests.support.loops import run
-from tests.support.peer import make_response
+from tests.support.cluster.peer import make_response
+from tests.support.timing.loops import run
 from tools.crashes.stories import Moment
 from tools.disk.disk import RecordedDisk
 

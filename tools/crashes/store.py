@@ -42,12 +42,12 @@ from aeorsync.storage.snapshots.revisions import ForkRevision
 from aeorsync.storage.store.base import Commit
 from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
-from tests.support.clock import FakeClock
-from tests.support.cloned_chunks import clone_contents, copying_clones
-from tests.support.cycles import cycle, put_large, random_bytes, remove
-from tests.support.no_history import keep_no_versions
-from tests.support.peer import FakePeer
-from tests.support.repositories import files, get, memory_repository, open_repository, put
+from tests.support.cluster.cycles import cycle, put_large, random_bytes, remove
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.cloned_chunks import clone_contents, copying_clones
+from tests.support.storage.no_history import keep_no_versions
+from tests.support.storage.repositories import files, get, memory_repository, open_repository, put
+from tests.support.timing.clock import FakeClock
 from tools.crashes.stories import Moment
 from tools.disk.disk import RecordedDisk
 

@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.runtime import durable
 from aeorsync.runtime.system import files, volumes
-from tests.support.crash_recordings import left
+from tests.support.disks.crash_recordings import left
 from tools.crashes.stories import require_complete, scratch
 from tools.disk.disk import RecordedDisk
 from tools.disk.model import Way

@@ -14,9 +14,9 @@ from typing import Any, Self
 import msgspec
 
 from aeorsync.folder.ledger.registry import FolderRegistry, StatusRecord
-from tests.support import probed_client
-from tests.support.idle import Activity, await_idle
-from tests.support.nodes import wait_until
+from tests.support.nodes import probed_client
+from tests.support.nodes.idle import Activity, await_idle
+from tests.support.nodes.processes import wait_until
 
 
 class FolderProcess:

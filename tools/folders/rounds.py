@@ -25,8 +25,8 @@ from typing import Final
 
 import httpx
 
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess
 from tools.folders import actors
 from tools.folders.actors import Editor
 from tools.folders.clients import FolderProcess

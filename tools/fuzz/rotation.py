@@ -16,14 +16,14 @@ from aeorsync.runtime.concurrency import threads
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.rotation_files import CleanupResult, LastRotation, RotationFiles
 from tests.support.api.nodes import client_of, running
-from tests.support.crews import InlineCrew
-from tests.support.repositories import memory_repository
-from tests.support.rotations import CLEANUP, NEW, NODE_KEYS, OLD, RECEIVER, known_nodes
+from tests.support.cluster.rotations import CLEANUP, NEW, NODE_KEYS, OLD, RECEIVER, known_nodes
+from tests.support.storage.repositories import memory_repository
+from tests.support.timing.crews import InlineCrew
 from tools.crashes.stories import scratch
 from tools.fuzz.parsers import Parser
 
 # The encryption of a notice is random, so only a stored one lets a seed repeat its inputs. It is
-# what `make_notice` returns for the keys in `tests.support.rotations`.
+# what `make_notice` returns for the keys in `tests.support.cluster.rotations`.
 _PENDING_FILE: Final = Path(__file__).with_name("rotation.json").read_bytes()
 _NOTICE: Final = msgspec.convert(
     msgspec.json.decode(_PENDING_FILE)["rotation"]["notice"], Notice, str_keys=True

@@ -53,7 +53,7 @@ from aeorsync.storage.commit.replaced_versions import MIN_LIFETIME_MS, past_vers
 from aeorsync.storage.commit.resolved_conflicts import PastVersion
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from tests.support.api.nodes import StandaloneMember
-from tests.support.hosts import HookedTransport, Host, KilledError, pull
+from tests.support.nodes.hosts import HookedTransport, Host, KilledError, pull
 from tools.folders.trees import Seen, digest, exchange, leaf_at, look, move_new, original_of
 from tools.histories.steps import FOLDERS, SERVERS, Step
 

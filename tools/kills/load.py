@@ -16,7 +16,7 @@ import httpx
 from blake3 import blake3
 
 from aeorsync.core.hashing import chunk_id
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 from tools.kills.oracle import Content, Findings, Names, OwnPath, SharedPath
 
 OWN_PATHS = 24

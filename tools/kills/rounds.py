@@ -26,7 +26,7 @@ from typing import Any, Final
 
 import httpx
 
-from tests.support.nodes import NodeProcess, is_active, root_of, wait_until
+from tests.support.nodes.processes import NodeProcess, is_active, root_of, wait_until
 from tools.kills.load import (
     SHARED_PATHS,
     Ear,

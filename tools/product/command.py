@@ -17,7 +17,7 @@ from pathlib import Path
 
 from aeorsync.runtime.system import fuse
 from aeorsync.runtime.system.interface.fuse import MountError
-from tests.support import processes
+from tests.support.processes import forking
 from tools.crashes.stories import scratch
 from tools.product.items import running as items
 from tools.product.running import LENGTH, RunResult, coverage_table, run_script, run_seed
@@ -153,7 +153,7 @@ def main() -> int:
         os.environ.pop(name, None)  # all nodes are on this machine
     os.environ["PYTHONFAULTHANDLER"] = "1"  # a process that crashes logs its stack
     with (
-        processes.using_fork_server(),
+        forking.using_fork_server(),
         scratch(options.directory) as base,
         ThreadPoolExecutor(options.jobs) as pool,
     ):

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import httpx
 
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.processes import NodeProcess, wait_until
 from tools.folders.trees import digest, look
 from tools.product.checks import require_refusal, require_versions
 from tools.product.device import NEVER_GRANTED, SIDE_FILE, SIDE_FOLDERS, Delegation, Device

@@ -1,7 +1,7 @@
 """The addresses at which one laptop reaches the nodes."""
 
-from tests.support.nodes import NodeProcess
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.processes import NodeProcess
 from tools.product.site import Account, Deployment
 
 

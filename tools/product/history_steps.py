@@ -4,7 +4,7 @@ import time
 from collections.abc import Iterable
 from typing import Final
 
-from tests.support.nodes import wait_until
+from tests.support.nodes.processes import wait_until
 from tools.folders.trees import look
 from tools.product.checks import attempt, moved_into_denial, require_versions, visible_to
 from tools.product.laptop import PROBLEMS

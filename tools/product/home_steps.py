@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from tests.support.nodes import wait_until
+from tests.support.nodes.processes import wait_until
 from tools.product import laptop_steps, syncing
 from tools.product.checks import require_versions
 from tools.product.laptop import Laptop

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 from tests.support.restricted import child
 from tests.support.restricted.systems import Capability, System, is_marker
 from tools.folders.trees import FOLDER, TEMP_PREFIX, Leaf, Seen, Tree, separate_copies, walk

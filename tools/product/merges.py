@@ -3,7 +3,7 @@
 Edits of the same line need no check here. Both stay required, so any merge counts as a loss.
 """
 
-from tests.support.nodes import wait_until
+from tests.support.nodes.processes import wait_until
 from tools.product.model import Draft, InvariantError, versions_in
 from tools.product.world import World
 

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from tests.support.mounted import MountProcess
-from tests.support.nodes import wait_until
+from tests.support.folders.mounted import MountProcess
+from tests.support.nodes.processes import wait_until
 from tools.folders.trees import Seen, digest, look
 from tools.product import laptop_steps, syncing
 from tools.product.checks import require_versions

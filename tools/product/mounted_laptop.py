@@ -10,8 +10,8 @@ from typing import Any, Final
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.runtime import private_marker
-from tests.support.mounted import MountProcess
-from tests.support.relay import Relay
+from tests.support.folders.mounted import MountProcess
+from tests.support.loopback.relay import Relay
 from tools.folders.trees import Leaf, Seen, Tree, leaf_at
 from tools.product.laptop import Laptop
 from tools.product.model import InvariantError, Placed

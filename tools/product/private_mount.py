@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from tests.support.nodes import wait_until
+from tests.support.nodes.processes import wait_until
 from tools.folders.trees import Tree, differences, digest, walk, without_times
 from tools.product.laptop import Laptop
 from tools.product.model import InvariantError, Model, can_create, kind_at

@@ -14,7 +14,7 @@ from urllib.parse import quote
 import httpx
 
 from aeorsync import AeorError
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 from tools.product.laptop import PROBLEMS, Laptop
 from tools.product.model import InvariantError
 from tools.product.scripts import TOP, is_within

@@ -31,8 +31,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from tests.support.command_runner import CommandRunner
-from tests.support.nodes import wait_until
+from tests.support.commands.command_runner import CommandRunner
+from tests.support.nodes.processes import wait_until
 from tools.folders.trees import Seen
 from tools.product import (
     address_steps,

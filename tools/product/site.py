@@ -16,15 +16,15 @@ import httpx
 from aeorsync import AeorError, Client
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.storage.data_folder import DataFolder
-from tests.support import nodes
 from tests.support.api.apps import approve_app
-from tests.support.command_runner import CommandRunner
+from tests.support.commands.command_runner import CommandRunner
 from tests.support.commands.machines import accept
-from tests.support.idle import await_idle
+from tests.support.loopback.ports import free_port
 from tests.support.networks import NO_MULTICAST
-from tests.support.nodes import NodeProcess
-from tests.support.patches import patched
-from tests.support.ports import free_port
+from tests.support.nodes import processes as nodes
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess
+from tests.support.processes.patches import patched
 from tools.folders.trees import Seen, digest, look_at_server
 from tools.product.scripts import DENIED, NEWEST, TOP, parent_of
 

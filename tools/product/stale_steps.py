@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from tests.support.nodes import wait_until
+from tests.support.nodes.processes import wait_until
 from tools.folders.trees import digest
 from tools.product import server_steps, syncing
 from tools.product.laptop import Laptop

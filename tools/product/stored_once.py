@@ -8,8 +8,8 @@ from collections import defaultdict
 from pathlib import Path
 from typing import Final
 
-from tests.support.mounts import run
-from tests.support.nodes import wait_until
+from tests.support.disks.mounts import run
+from tests.support.nodes.processes import wait_until
 from tools.folders.trees import digest, original_of
 from tools.product.laptop import Laptop
 from tools.product.model import CLONED_BYTES, InvariantError

@@ -23,7 +23,7 @@ from tools.product.world import World, changed_paths
 
 def _request(world: World, laptop: Laptop, method: str, name: str, **body: object) -> Any:
     page = copy.copy(laptop.account)
-    page.program = [sys.executable, "-m", "tests.support.page_request"]
+    page.program = [sys.executable, "-m", "tests.support.desktop.page_request"]
     words = laptop.root, method, f"/desktop/{name}", json.dumps(body) if body else ""
     done = page.run(*words, AEORSYNC_CONFIG=str(laptop.settings))
     output = world.log_command(done)

@@ -14,8 +14,8 @@ from urllib.parse import quote
 import httpx
 
 from tests.support.api.apps import FILES
-from tests.support.command_runner import CommandRunner
-from tests.support.nodes import NodeProcess
+from tests.support.commands.command_runner import CommandRunner
+from tests.support.nodes.processes import NodeProcess
 from tests.support.restricted.systems import MACOS, WINDOWS, Capability, System
 from tools.folders.trees import Seen, digest
 from tools.product import stored_once

@@ -12,7 +12,7 @@ from typing import Final
 
 import httpx
 
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.processes import NodeProcess, wait_until
 from tools.registers.history import UNKNOWN, Request, unexplained
 
 ACK_S: Final = 3.0

@@ -5,9 +5,9 @@ from contextlib import AbstractContextManager, ExitStack, nullcontext
 from pathlib import Path
 from typing import Final
 
-from tests.support.network import Network, address
-from tests.support.nodes import NodeProcess, is_active, root_of, wait_until
-from tests.support.ports import free_port
+from tests.support.loopback.ports import free_port
+from tests.support.networks.network import Network, address
+from tests.support.nodes.processes import NodeProcess, is_active, root_of, wait_until
 
 SIZE: Final = 3
 _QUIET_S: Final = 120.0

@@ -16,7 +16,7 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.support.network import on_a_network
+from tests.support.networks.network import on_a_network
 from tools.registers.rounds import run
 
 

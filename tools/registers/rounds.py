@@ -13,7 +13,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
-from tests.support.network import Network
+from tests.support.networks.network import Network
 from tools.registers.clients import Client, Notes, read_everywhere, working
 from tools.registers.cluster import SIZE, Cluster
 

@@ -30,9 +30,9 @@ from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.tree.views import PinnedViews
 from tests.api.access_harness import STRANGERS, AccessHarness, Caller, callers
+from tests.support.aeordb.versionless import versionless_peers
 from tests.support.api.access_matrix import OTHER_PROTOCOLS, ROWS, fill
 from tests.support.api.nodes import RunningNode, running
-from tests.support.versionless import versionless_peers
 from tools.requests.strangers import Judge, Maker, Request, may_succeed
 
 HUSH: Final = b"hush-5d1f0a77"

@@ -20,7 +20,7 @@ import httpx
 
 from aeorsync.core.hashing import chunk_id
 from tests.api.blob_calls import FRAMES, framed_body
-from tests.support.nodes import NO_TLS
+from tests.support.nodes.processes import NO_TLS
 from tools.kills.load import digest
 from tools.kills.oracle import Content, Findings, Names
 

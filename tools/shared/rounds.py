@@ -22,8 +22,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from tests.support.buckets import FAULTS
-from tests.support.nodes import wait_until
+from tests.support.nodes.processes import wait_until
+from tests.support.storage.buckets import FAULTS
 from tools.kills.oracle import Findings, Names
 from tools.shared.clients import Carrier, Client, Ear, Locksmith, Writer
 from tools.shared.site import Site

@@ -9,11 +9,11 @@ from typing import Final
 
 import psycopg
 
-from tests.support import proxies
-from tests.support.buckets import S3Server
-from tests.support.nodes import NodeProcess
-from tests.support.ports import free_port
-from tests.support.postgres import running_postgres
+from tests.support.loopback import proxies
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.processes import NodeProcess
+from tests.support.storage.buckets import S3Server
+from tests.support.storage.postgres import running_postgres
 
 SIZE: Final = 3
 _DOCS: Final = Path(__file__).parents[2] / "docs/reference/shared-store.md"

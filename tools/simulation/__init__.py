@@ -2,7 +2,8 @@
 
 A schedule is plain data. Running it produces a cluster state, which is compared with the state
 that the oracle expects. Every random number comes from the schedule's seed. The event loop is
-`tests.support.virtual_loop`, and `tests.support.crews` run blocking work on the only thread.
+`tests.support.timing.virtual_loop`, and `tests.support.timing.crews` run blocking work on the
+only thread.
 
     disk        a store that crashes at a chosen operation and keeps only durable data
     history     the oracle, which records every version and what its writer had seen

@@ -32,9 +32,9 @@ from aeorsync.wire.deltas import DeltaBases
 from aeorsync.wire.framing import Chunk, Codec, Decoder, Kind, encode, parse_chunk
 from aeorsync.wire.sync import pack
 from tests.api.diff_readers import read_frames
-from tests.support.clock import FakeClock
-from tests.support.memory_store import MemoryStore
-from tests.support.repositories import put
+from tests.support.storage.memory_store import MemoryStore
+from tests.support.storage.repositories import put
+from tests.support.timing.clock import FakeClock
 
 RETENTION_S = 1000
 PATHS = ("/a", "/b", "/c")

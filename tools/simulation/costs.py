@@ -25,7 +25,7 @@ from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.random_ids import new_node_id
 from aeorsync.storage.records.node_metadata import NodeMetadataStore
-from tests.support.virtual_loop import Loop
+from tests.support.timing.virtual_loop import Loop
 from tools.simulation.acts import commit
 from tools.simulation.checking import check
 from tools.simulation.history import require

@@ -11,7 +11,7 @@ from typing import Any, Self
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.store.base import Change, Commit, Head, StoredChunk
 from aeorsync.storage.store.disk_space import StorageSpace
-from tests.support.memory_store import MemoryStore
+from tests.support.storage.memory_store import MemoryStore
 
 _DICTS = ("_chunks", "_touched", "_nodes", "_node_seqs", "_roots")
 

@@ -31,7 +31,7 @@ from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.records.node_metadata import NodeMetadata
 from aeorsync.storage.tree.views import PinnedViews
-from tests.support.versionless import versionless_peers
+from tests.support.aeordb.versionless import versionless_peers
 from tools.simulation.net import HERE, Network, Place, Way
 from tools.simulation.nodes import Node
 

@@ -30,7 +30,7 @@ from aeorsync.storage.maintenance.purging import PurgeWorker
 from aeorsync.storage.records.purges import read_purges
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.headers import ACK_TIMEOUT, ACKNOWLEDGED_BY, CONSISTENCY_HEADER
-from tests.support.virtual_loop import Loop
+from tests.support.timing.virtual_loop import Loop
 from tools.simulation.acts import step
 from tools.simulation.history import BrokenError, Known, require
 from tools.simulation.live import KEY, Live, address

@@ -58,7 +58,7 @@ from aeorsync.storage.store.compression import PLAIN, is_intact
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.deltas import DeltaBases
 from aeorsync.wire.holdings import HoldingReply, HoldingRequest
-from tests.support.virtual_loop import Loop
+from tests.support.timing.virtual_loop import Loop
 from tools.simulation.acts import commit, step
 from tools.simulation.departing import DEPARTING, end_leaving, make_leaving
 from tools.simulation.disk import CrashedError

@@ -34,7 +34,7 @@ from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.rotation_files import RotationFiles
 from aeorsync.storage.signing_key import load_or_create_key
-from tests.support.virtual_loop import Loop
+from tests.support.timing.virtual_loop import Loop
 from tools.simulation.acts import ACTS, step
 from tools.simulation.history import BrokenError, require
 from tools.simulation.live import KEY, Live, address

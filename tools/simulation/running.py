@@ -21,8 +21,8 @@ import msgspec
 from aeorsync.cluster import feed
 from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency import threads
-from tests.support.crews import DelayedCrew
-from tests.support.virtual_loop import Loop
+from tests.support.timing.crews import DelayedCrew
+from tests.support.timing.virtual_loop import Loop
 from tools.crashes.stories import scratch
 from tools.simulation.confirming import make_confirming
 from tools.simulation.making import make_small

@@ -27,7 +27,7 @@ from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.peers import PeerSettings
 from aeorsync.wire.safety import SafetyReply
-from tests.support.virtual_loop import Loop
+from tests.support.timing.virtual_loop import Loop
 from tools.simulation.acts import step
 from tools.simulation.disk import LimitedSpace
 from tools.simulation.history import require

@@ -25,8 +25,8 @@ from aeorsync.errors import AeorError
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency import threads
-from tests.support.crews import InlineCrew
-from tests.support.virtual_loop import Loop
+from tests.support.timing.crews import InlineCrew
+from tests.support.timing.virtual_loop import Loop
 from tools.simulation.checking import check
 from tools.simulation.disk import CrashedError
 from tools.simulation.history import History, Seen

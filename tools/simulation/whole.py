@@ -26,7 +26,7 @@ from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
 from aeorsync.wire.headers import COMPARE_ONLY_HEADER
 from aeorsync.wire.peers import PeerSettings
-from tests.support.virtual_loop import Loop
+from tests.support.timing.virtual_loop import Loop
 from tools.simulation.acts import step
 from tools.simulation.checking import check
 from tools.simulation.disk import CrashedError

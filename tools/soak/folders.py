@@ -15,7 +15,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 from tools.folders.actors import Editor
 from tools.folders.clients import FolderProcess
 from tools.folders.model import Model

@@ -16,9 +16,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from tests.support.nodes import NodeProcess, is_active, root_of, wait_until
-from tests.support.ports import free_port
-from tests.support.relay import Relay
+from tests.support.loopback.ports import free_port
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.processes import NodeProcess, is_active, root_of, wait_until
 
 _START_S: Final = 120.0
 

@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from tests.support.nodes import is_active, wait_until
+from tests.support.nodes.processes import is_active, wait_until
 from tools.soak.calls import Caller, Tally, Weather
 from tools.soak.folders import Folders
 from tools.soak.ring import Ring

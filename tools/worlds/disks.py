@@ -24,7 +24,7 @@ import pytest
 
 from aeorsync.runtime.system import files
 from aeorsync.runtime.system.linux import mounts
-from tests.support.mounts import run
+from tests.support.disks.mounts import run
 
 _MARKS: Final = "user."
 """What extended attributes begin with that programs give."""

@@ -17,9 +17,9 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.storage.data_folder import DataFolder
-from tests.support.locales import locale
-from tests.support.repositories import open_repository
-from tests.support.synced_folders import tree
+from tests.support.folders.synced_folders import tree
+from tests.support.processes.locales import locale
+from tests.support.storage.repositories import open_repository
 from tools.worlds import disks
 from tools.worlds.disks import copy_into
 from tools.worlds.people import TOP, Person

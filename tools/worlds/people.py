@@ -19,7 +19,7 @@ from typer.main import get_command, get_group
 
 from aeorsync.cli.run import run as run_command
 from aeorsync.config.settings import Exit
-from tests.support.synced_folders import tree
+from tests.support.folders.synced_folders import tree
 from tools.folders.trees import TEMP_PREFIX, original_of
 from tools.worlds import own_process
 from tools.worlds.disks import Disturbance

@@ -25,8 +25,8 @@ from aeorsync.core.write_permissions import EVERYTHING
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.peer import PeerClient
 from aeorsync.storage.repository import Repository
-from tests.support.clock import FastForwardClock
-from tests.support.hosts import HookedTransport, Host
+from tests.support.nodes.hosts import HookedTransport, Host
+from tests.support.timing.clock import FastForwardClock
 from tools.histories.histories import Link
 from tools.worlds.truth import Place, file_text, link_text
 

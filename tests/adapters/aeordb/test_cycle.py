@@ -23,11 +23,11 @@ from aeorsync.cluster.pull.cycle import CycleReport
 from aeorsync.core.versions import Kind
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
-from tests.support.aeordb import AeorDB
-from tests.support.clock import FakeClock
-from tests.support.cycles import remove
-from tests.support.loops import run
-from tests.support.repositories import entry_at, files, get, memory_repository, put
+from tests.support.aeordb.fake_node import AeorDB
+from tests.support.cluster.cycles import remove
+from tests.support.storage.repositories import entry_at, files, get, memory_repository, put
+from tests.support.timing.clock import FakeClock
+from tests.support.timing.loops import run
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 PATHS = ("/a", "/b", "/d/c")

@@ -12,7 +12,7 @@ from aeorsync.cluster.connections.status import PeerPresence
 from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
 from aeorsync.core.replication.peer_state import ClockEstimate
 from aeorsync.runtime.clock import WallClock
-from tests.support.loops import run
+from tests.support.timing.loops import run
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 INTERVAL_S = 30

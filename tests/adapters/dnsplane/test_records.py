@@ -17,8 +17,8 @@ from aeorsync.core.paths import parse
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.changes import operations
 from aeorsync.storage.repository import Repository
-from tests.support.clock import FakeClock
-from tests.support.repositories import entry_at, files, memory_repository, pull, put
+from tests.support.storage.repositories import entry_at, files, memory_repository, pull, put
+from tests.support.timing.clock import FakeClock
 
 A = b'{"name":"a.example.","type":"A","value":"192.0.2.1","ttl":60}'
 LONGER = A.replace(b"60", b"90")

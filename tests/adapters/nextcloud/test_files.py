@@ -11,7 +11,7 @@ from aeorsync.storage.tree import move_records
 from aeorsync.storage.tree.views import View
 from tests.support.api.apps import ANDROID, DESKTOP, FILES, SEARCH_OF_PHOTOS, UPLOADS, App, rows_of
 from tests.support.api.people import sign_in
-from tests.support.repositories import put
+from tests.support.storage.repositories import put
 
 
 def move(call, path, to):

@@ -17,9 +17,9 @@ from aeorsync.core.private.layout import KDF_FILE
 from tests.support.api.apps import DESKTOP, FILES, UPLOADS, approve_app, rows_of
 from tests.support.checkout import ROOT
 from tests.support.commands.machines import accept
-from tests.support.failing_disk import limit
+from tests.support.disks.failing_disk import limit
 from tests.support.networks import programs
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 FILM = random.Random(1).randbytes(11_000_001)
 NEW_CLIENT = ROOT / ".venv/nextcloudcmd/nextcloudcmd"

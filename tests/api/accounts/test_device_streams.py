@@ -3,8 +3,8 @@
 import asyncio
 
 from tests.api.streams import ServedNode
+from tests.support.api.devices import add_device
 from tests.support.api.events import EVENTS, read_reported_paths, write
-from tests.support.devices import add_device
 
 
 async def test_an_open_stream_gets_no_event_of_a_folder_after_it_was_revoked(

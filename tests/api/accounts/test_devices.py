@@ -14,6 +14,7 @@ from aeorsync.core.auth import api_keys, devices
 from aeorsync.core.auth.access import Op
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.storage.records.accounts import DAY_MS, KEY_RETENTION_MS, new_key
+from tests.support.api.devices import new_grant
 from tests.support.api.invitations import (
     Guest,
     Json,
@@ -23,8 +24,7 @@ from tests.support.api.invitations import (
     invite_and_accept,
 )
 from tests.support.api.nodes import NodeClient
-from tests.support.devices import new_grant
-from tests.support.repositories import put_many
+from tests.support.storage.repositories import put_many
 
 READ = "-r--l---"
 FILES = ("/notes/a", "/notes/sub/a", "/photos/a", "/music/a", "/taxes/a")

@@ -16,8 +16,8 @@ from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.runtime import blocking
 from tests.support.api.invitations import Guest, invite, invite_and_accept
 from tests.support.api.nodes import NodeClient, Start
-from tests.support.repositories import put, put_many
 from tests.support.seeded import seeded_uuid
+from tests.support.storage.repositories import put, put_many
 
 NODE = b'{"name": "attic", "is_node": true}'
 

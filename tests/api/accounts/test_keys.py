@@ -11,8 +11,8 @@ from aeorsync.storage.records import accounts
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from tests.api.api_requests import advance_clock, assert_no_commits
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import put_many
 from tests.support.seeded import seeded_uuid
+from tests.support.storage.repositories import put_many
 
 DAY_MS = 86_400_000
 READ = [{"/docs/**": "-r--l---"}]

@@ -6,8 +6,8 @@ import pytest
 from aeorsync.core.auth import refresh_tokens, tokens
 from aeorsync.wire import limits
 from tests.support.api.nodes import JWT_EXPIRY, KEY, NodeClient
-from tests.support.repositories import put_many
 from tests.support.seeded import seeded_uuid
+from tests.support.storage.repositories import put_many
 
 DAY_MS = 86_400_000
 

@@ -6,8 +6,8 @@ import msgspec
 
 from aeorsync.core.auth.tokens import ROOT
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import put_many
 from tests.support.seeded import seeded_uuid
+from tests.support.storage.repositories import put_many
 
 READ = [{"/docs/**": "-r--l---"}]
 

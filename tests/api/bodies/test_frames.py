@@ -10,7 +10,7 @@ from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from tests.api.blob_calls import frames_of
 from tests.api.diff_readers import read_frames
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import put
+from tests.support.storage.repositories import put
 
 BODY = b"shrinks " * 10_000
 NAME = chunk_id(BODY)

@@ -21,7 +21,7 @@ from aeorsync.wire.framing import Decoder, Kind, parse_chunk
 from aeorsync.wire.sync import CHUNKS_HEADER, FRAMES_TYPE, IDS_TYPE
 from tests.api.api_requests import status_and_code
 from tests.support.api.nodes import NodeClient, StandaloneMember, Start
-from tests.support.repositories import put
+from tests.support.storage.repositories import put
 
 pytestmark = pytest.mark.usefixtures("in_folder")
 

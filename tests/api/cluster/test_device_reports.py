@@ -16,7 +16,7 @@ from aeorsync.wire.device_reports import MAX_PAGE_REPORTS, REPORT_LIFETIME_S
 from tests.api.api_requests import assert_no_commits
 from tests.api.report_requests import hex_id, listed_clients, send_report, shown_states
 from tests.support.api.nodes import NodeClient, Start
-from tests.support.clock import FakeClock
+from tests.support.timing.clock import FakeClock
 
 POLL_MS = 10_000
 

@@ -6,7 +6,7 @@ from tests.api.diff_readers import read_frames
 from tests.support.api.nodes import NodeClient
 from tests.support.api.peers import EDGE, OTHER, PeerClient
 from tests.support.api.peers import call as call  # noqa: PLC0414  # a node with a filtered link
-from tests.support.repositories import put_many
+from tests.support.storage.repositories import put_many
 
 
 @pytest.mark.parametrize("is_listing", [True, False])

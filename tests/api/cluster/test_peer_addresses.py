@@ -14,7 +14,7 @@ from aeorsync.wire.headers import CALLER_URL_HEADER, FROM_HEADER
 from tests.cluster.pairs import Network
 from tests.support.api.people import sign_in
 from tests.support.messages import assert_mentions
-from tests.support.repositories import open_repository
+from tests.support.storage.repositories import open_repository
 
 PEER_ID = 42
 PEER = f"/sync/peers/{PEER_ID}"

@@ -18,7 +18,7 @@ from aeorsync.wire.headers import FROM_HEADER, RUN_HEADER
 from aeorsync.wire.peers import SyncAcknowledgement
 from tests.api.streams import ServedNode
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import memory_repository, pull, put
+from tests.support.storage.repositories import memory_repository, pull, put
 
 HEAD = Head(b"", b"", 2, 0, 1, 0, 7)
 QUIET = {"X-AeorSync-Quiet": "1"}

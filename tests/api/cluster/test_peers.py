@@ -27,7 +27,7 @@ from aeorsync.wire.compression import Encoding
 from aeorsync.wire.headers import CALLER_URL_HEADER
 from aeorsync.wire.peers import PeerSettings
 from tests.support.api.nodes import KEY, NodeClient, StandaloneMember, Start, client_of
-from tests.support.repositories import put
+from tests.support.storage.repositories import put
 
 
 def peer_state(node_id: int, address: str, label: str | None) -> PeerState:

@@ -21,7 +21,7 @@ from aeorsync.wire.sync import KeyedEntry, pack
 from tests.api.api_requests import status_and_code
 from tests.api.blob_calls import hex_ids
 from tests.support.api.nodes import NodeClient, StandaloneMember
-from tests.support.repositories import files
+from tests.support.storage.repositories import files
 
 SENDER = 77
 NOW = 1_800_000_000_000

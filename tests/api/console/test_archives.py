@@ -13,7 +13,7 @@ from aeorsync.api.console.download_selections import (
 )
 from aeorsync.errors import OverloadedError
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import put_many
+from tests.support.storage.repositories import put_many
 
 LARGE_SELECTION = ["/" + "x" * (MAX_BYTES_PER_CALLER * 9 // 10)]
 

@@ -11,7 +11,7 @@ from aeorsync.api.console import pages
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.server.endpoints import ENDPOINTS, endpoints
 from tests.support.api.nodes import PAGES, NodeClient, client_of
-from tests.support.clock import FakeClock
+from tests.support.timing.clock import FakeClock
 
 STATIC = Path(str(files("aeorsync"))) / "console/static"
 NAMES = sorted(str(path.relative_to(STATIC)) for path in STATIC.rglob("*") if path.is_file())

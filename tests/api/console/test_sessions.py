@@ -10,8 +10,8 @@ from aeorsync import __version__
 from aeorsync.core.auth import refresh_tokens
 from aeorsync.core.auth.api_keys import KeyRule
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import put_many
 from tests.support.seeded import seeded_uuid
+from tests.support.storage.repositories import put_many
 
 SAME_ORIGIN = {"Sec-Fetch-Site": "same-origin"}
 DAY_MS = 86_400_000

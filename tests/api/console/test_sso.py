@@ -10,10 +10,10 @@ from aeorsync.core.auth.sso import LinkRecord, merge_links
 from aeorsync.core.auth.sso_settings import GroupFolder, SsoSettings
 from tests.support.api.nodes import NodeClient
 from tests.support.api.people import PASSWORD, Login, sign_in
-from tests.support.clock import FakeClock
+from tests.support.loopback.ports import REFUSING_URL
 from tests.support.messages import assert_mentions
 from tests.support.oidc.provider import CLIENT_ID, CLIENT_SECRET, authorize, running_provider
-from tests.support.ports import REFUSING_URL
+from tests.support.timing.clock import FakeClock
 
 pytestmark = pytest.mark.starts_process
 

@@ -8,8 +8,8 @@ from httpx import Response
 from aeorsync.api.files import json_patch
 from aeorsync.wire import limits
 from tests.api.api_requests import put
-from tests.support import repositories
 from tests.support.api.nodes import NodeClient
+from tests.support.storage import repositories
 
 TYPE = {"content-type": "application/merge-patch+json"}
 URL = "/files/settings.json"

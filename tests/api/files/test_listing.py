@@ -24,9 +24,9 @@ from tests.api.api_requests import (
     snapshot,
     status_and_code,
 )
-from tests.support import repositories
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import memory_repository, put_many
+from tests.support.storage import repositories
+from tests.support.storage.repositories import memory_repository, put_many
 
 
 def test_a_folder_is_listed_with_folders_first_and_names_without_case(call: NodeClient) -> None:

@@ -22,7 +22,7 @@ from tests.api.api_requests import (
 )
 from tests.storage.stores import lose_chunks
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import files, put
+from tests.support.storage.repositories import files, put
 
 
 def delete(call: NodeClient, *paths: str) -> None:

@@ -18,7 +18,7 @@ from aeorsync.core.hashing import chunk_id, file_identity
 from aeorsync.wire import limits
 from tests.api.api_requests import assert_no_commits, listed_paths, put, status_and_code
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import entry_at
+from tests.support.storage.repositories import entry_at
 
 
 def test_put_returns_metadata_and_an_overwrite_keeps_the_creation_time(call: NodeClient) -> None:

@@ -20,7 +20,7 @@ from aeorsync.wire import limits
 from aeorsync.wire.headers import format_attachment
 from tests.api.api_requests import corrupt_pack, put, put_files, put_symlink, snapshot
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import put_many
+from tests.support.storage.repositories import put_many
 
 
 def download(call: NodeClient, *paths: str, **fields: Any) -> Response:

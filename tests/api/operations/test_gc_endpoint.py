@@ -4,7 +4,7 @@ import time
 
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from tests.support.api.nodes import EACH_STORE, NodeClient
-from tests.support.no_history import keep_no_versions
+from tests.support.storage.no_history import keep_no_versions
 
 pytestmark = EACH_STORE
 

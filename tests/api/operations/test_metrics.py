@@ -25,10 +25,10 @@ from aeorsync.storage.store.base import StoreSizes
 from aeorsync.wire.attention import AttentionItem
 from tests.api.streams import ServedNode
 from tests.support.api.nodes import NodeClient, StandaloneMember, Start
-from tests.support.clock import FakeClock
 from tests.support.messages import assert_mentions
-from tests.support.repositories import put
 from tests.support.seeded import seeded_uuid
+from tests.support.storage.repositories import put
+from tests.support.timing.clock import FakeClock
 
 NOW = 1_800_000_000_000
 PEER = PeerState(

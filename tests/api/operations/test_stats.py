@@ -11,8 +11,8 @@ import pytest
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.storage.store.base import BEFORE_ALL
 from tests.support.api.nodes import NodeClient
-from tests.support.loops import until
 from tests.support.seeded import seeded_uuid
+from tests.support.timing.loops import until
 
 
 def test_stats_report_identity_counts_sizes_and_health(call: NodeClient) -> None:

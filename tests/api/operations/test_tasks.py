@@ -24,8 +24,8 @@ from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.storage.records import tasks
 from aeorsync.storage.records.tasks import CronItem, TaskStore
 from tests.support.api.nodes import NodeClient
-from tests.support.loops import until
-from tests.support.no_history import keep_no_versions
+from tests.support.storage.no_history import keep_no_versions
+from tests.support.timing.loops import until
 
 HOUR = 3_600_000
 

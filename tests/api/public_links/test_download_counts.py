@@ -22,7 +22,7 @@ from tests.support.api.public_links import (
     newest_link,
     request_as_visitor,
 )
-from tests.support.loops import run
+from tests.support.timing.loops import run
 
 
 def test_only_downloads_count(call: NodeClient, share: CreateLink) -> None:

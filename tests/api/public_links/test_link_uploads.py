@@ -19,7 +19,7 @@ from tests.support.api.public_links import (
     newest_link,
     request_as_visitor,
 )
-from tests.support.repositories import files
+from tests.support.storage.repositories import files
 
 INBOX = "/school/inbox"
 

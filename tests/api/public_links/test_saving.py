@@ -5,7 +5,7 @@ import pytest
 from tests.api.api_requests import advance_clock, put
 from tests.support.api.nodes import NodeClient
 from tests.support.api.public_links import CreateLink, newest_link, request_as_visitor
-from tests.support.repositories import put_many
+from tests.support.storage.repositories import put_many
 
 EACH_ROUTE = pytest.mark.parametrize("route", ["webdav", "api", "batch"])
 EACH_REPLACING_ROUTE = pytest.mark.parametrize("route", ["webdav", "api"])

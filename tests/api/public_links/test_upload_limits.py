@@ -11,7 +11,7 @@ from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.wire.limits import MIB
 from tests.support.api.nodes import NodeClient
 from tests.support.api.public_links import CreateLink, request_as_visitor
-from tests.support.repositories import files
+from tests.support.storage.repositories import files
 
 SPACE = 10 * MIB
 WRONG_CHECKSUM = {"X-AeorSync-Content-Hash": "00" * 32}

@@ -22,7 +22,7 @@ from aeorsync.errors import AeorError
 from aeorsync.storage.changes import operations
 from tests.api.streams import Event, ServedNode, Stream, serve_node
 from tests.support.api.nodes import NodeClient, RunningNode, running
-from tests.support.repositories import memory_repository, pull, put, put_many
+from tests.support.storage.repositories import memory_repository, pull, put, put_many
 
 EventSummaries = list[tuple[str | None, str | None]]
 

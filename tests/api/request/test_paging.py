@@ -12,7 +12,7 @@ from aeorsync.core.auth.api_keys import read_rules
 from tests.api.api_requests import listed_paths, pages, snapshot
 from tests.api.conflict_requests import create_conflict
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import put_many
+from tests.support.storage.repositories import put_many
 
 ODD = ["a", "a b", "a&limit=1", "a+b", "a-b", "a.txt", "A", "Z", "100%", "%41", "..x", "ss", "~"]
 ODD += ["é", "e\u0301", "\uff5e", "\U0001f600", "ß"]

@@ -8,10 +8,10 @@ from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.storage.snapshots.revisions import ForkRevision, Revision
 from aeorsync.storage.snapshots.snapshots import forks
 from tests.api.api_requests import listed_paths, put, snapshot
-from tests.support import repositories
 from tests.support.api.fork_requests import CHANGES, READS
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import files
+from tests.support.storage import repositories
+from tests.support.storage.repositories import files
 
 
 @pytest.fixture

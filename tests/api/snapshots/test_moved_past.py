@@ -7,7 +7,7 @@ import pytest
 from aeorsync.storage.snapshots.whereabouts import Whereabouts
 from tests.support.api.bindings import NONE, WRITE, Holder, delete, move, now, put
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import put_many
+from tests.support.storage.repositories import put_many
 
 
 def trash(call: NodeClient, path: str = "/", **fields: Any) -> list[str]:

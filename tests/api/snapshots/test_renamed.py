@@ -6,7 +6,7 @@ from aeorsync.storage.changes import moves
 from tests.api.streams import ServedNode
 from tests.support.api.nodes import NodeClient
 from tests.support.api.versions import move, read_earlier_versions, write
-from tests.support.repositories import put_many
+from tests.support.storage.repositories import put_many
 
 EVENTS = "/system/events"
 

@@ -7,7 +7,7 @@ import pytest
 
 from tests.api.api_requests import advance_clock, put, snapshot, status_and_code
 from tests.support.api.nodes import NodeClient
-from tests.support.loops import until
+from tests.support.timing.loops import until
 
 
 def names(call: NodeClient) -> list[str]:

@@ -11,10 +11,10 @@ from aeorsync.storage.snapshots.revisions import PastRevision
 from tests.api.api_requests import advance_clock, put, put_symlink, snapshot
 from tests.api.conflict_requests import create_conflict, get_conflict
 from tests.storage.stores import lose_chunks
-from tests.support import repositories
 from tests.support.api.nodes import EACH_STORE, NodeClient
-from tests.support.no_history import keep_no_versions
-from tests.support.repositories import files
+from tests.support.storage import repositories
+from tests.support.storage.no_history import keep_no_versions
+from tests.support.storage.repositories import files
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from aeorsync.core.hashing import chunk_id
 from tests.api.api_requests import advance_clock, listed_paths, pages, put, snapshot
 from tests.storage.stores import lose_chunks
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import files
+from tests.support.storage.repositories import files
 
 HOUR = 3600
 

@@ -8,7 +8,7 @@ import pytest
 from aeorsync.api.cluster import status
 from aeorsync.api.state.data_disk import disk_status, disk_used_fraction
 from tests.support.api.nodes import NodeClient
-from tests.support.mounts import mounted
+from tests.support.disks.mounts import mounted
 
 
 def test_health_depends_on_the_used_share_of_the_disk(tmp_path: Path) -> None:

@@ -27,10 +27,10 @@ from tests.api.report_requests import (
     send_report,
     shown_states,
 )
+from tests.support.api.devices import add_device
 from tests.support.api.nodes import NodeClient, Start, run_node_with_client
-from tests.support.clock import AdjustableClock, FakeClock
-from tests.support.devices import add_device
 from tests.support.seeded import seeded_uuid
+from tests.support.timing.clock import AdjustableClock, FakeClock
 
 IN_SYNC = [("in-sync", "")]
 LIFETIME_MS = REPORT_LIFETIME_S * 1000

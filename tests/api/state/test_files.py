@@ -5,7 +5,7 @@ import pytest
 
 from aeorsync.storage.records.accounts import Accounts
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import entry_at
+from tests.support.storage.repositories import entry_at
 
 
 def test_the_keys_are_read_again_when_one_changes_and_not_for_each_login(

@@ -32,10 +32,10 @@ from tests.api.blob_calls import (
     hex_ids,
 )
 from tests.support.api.nodes import NodeClient
-from tests.support.clock import FakeClock
-from tests.support.fake_placement import FakePlacement
-from tests.support.loops import run
-from tests.support.repositories import entry_at, put
+from tests.support.cluster.fake_placement import FakePlacement
+from tests.support.storage.repositories import entry_at, put
+from tests.support.timing.clock import FakeClock
+from tests.support.timing.loops import run
 
 UNKNOWN = b"\x01" * 32
 

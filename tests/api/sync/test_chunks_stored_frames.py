@@ -23,9 +23,9 @@ from aeorsync.wire.framing import Chunk, Decoder, Kind, parse_chunk
 from aeorsync.wire.limits import KIB, MIB
 from tests.server.site import GET, serving
 from tests.storage.stores import lose_chunks
-from tests.support.cloned_chunks import clone_contents
-from tests.support.repositories import open_repository
 from tests.support.seeded import seeded_bytes
+from tests.support.storage.cloned_chunks import clone_contents
+from tests.support.storage.repositories import open_repository
 
 pytestmark = pytest.mark.usefixtures("in_folder")
 

@@ -16,8 +16,8 @@ from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from aeorsync.wire.tree_nodes import MAX_TREE_NODES, NodesHeader
 from tests.api.blob_calls import frames_of
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import put, put_many
 from tests.support.seeded import seeded_uuid
+from tests.support.storage.repositories import put, put_many
 
 IDS = {"Content-Type": IDS_TYPE}
 

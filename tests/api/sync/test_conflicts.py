@@ -22,10 +22,17 @@ from tests.api.conflict_requests import (
     resolve_conflict,
 )
 from tests.support.api.nodes import NodeClient
-from tests.support.clock import FakeClock
 from tests.support.messages import assert_mentions
-from tests.support.no_history import keep_no_versions
-from tests.support.repositories import exchange, files, get, memory_repository, put, put_many
+from tests.support.storage.no_history import keep_no_versions
+from tests.support.storage.repositories import (
+    exchange,
+    files,
+    get,
+    memory_repository,
+    put,
+    put_many,
+)
+from tests.support.timing.clock import FakeClock
 
 
 @pytest.fixture

@@ -38,7 +38,7 @@ from aeorsync.wire.sync import (
 from tests.api.blob_calls import commit_framed, file_entry, frames_of, hex_ids
 from tests.api.diff_readers import paths_by_change, read_frames
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import memory_repository, pull, put, put_many
+from tests.support.storage.repositories import memory_repository, pull, put, put_many
 
 KINDS = {
     f"{what}_{how}"

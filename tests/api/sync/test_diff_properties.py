@@ -23,8 +23,8 @@ from tests.api.diff_readers import (
     operations,
     perform,
 )
-from tests.support.no_history import keep_no_versions
-from tests.support.repositories import memory_repository
+from tests.support.storage.no_history import keep_no_versions
+from tests.support.storage.repositories import memory_repository
 
 turns = st.sampled_from(["turn", "turn", "catch up", "fork", "new"])
 histories = st.lists(operations | turns, max_size=40)

@@ -10,7 +10,7 @@ from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Entry
 from tests.support.api.nodes import NodeClient
-from tests.support.repositories import entry_at, memory_repository, put
+from tests.support.storage.repositories import entry_at, memory_repository, put
 
 
 def write(call: NodeClient, path: str, text: str, **headers: str) -> dict[str, Any]:

@@ -15,7 +15,7 @@ from aeorsync.wire.headers import RETRY_HEADER
 from tests.api.api_requests import put, status_and_code
 from tests.api.conflict_requests import conflict_paths, create_conflict
 from tests.support.api.nodes import EACH_STORE, NodeClient
-from tests.support.repositories import files
+from tests.support.storage.repositories import files
 
 ID = "8e03978e-40d5-43e8-bc93-6894a57f9324"
 

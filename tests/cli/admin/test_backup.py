@@ -17,7 +17,13 @@ from aeorsync.core.internal_files import classify_folder
 from aeorsync.errors import StartupError
 from aeorsync.runtime.clock import SystemClock
 from tests.storage.stores import flip_bit, pack_files
-from tests.support.backups import leave_to_other_nodes, opened, read_files, ruin_page, write_files
+from tests.support.storage.backups import (
+    leave_to_other_nodes,
+    opened,
+    read_files,
+    ruin_page,
+    write_files,
+)
 
 
 @pytest.fixture

@@ -19,8 +19,8 @@ from aeorsync.core.paths import TreePath
 from aeorsync.errors import StartupError
 from aeorsync.storage.backup.destination import open_backup
 from aeorsync.storage.backup.inspection import inspect_backup
-from tests.support.backups import back_up, leave_to_other_nodes, opened, write_files
-from tests.support.repositories import files
+from tests.support.storage.backups import back_up, leave_to_other_nodes, opened, write_files
+from tests.support.storage.repositories import files
 
 pytestmark = pytest.mark.starts_process
 

@@ -15,7 +15,7 @@ from aeorsync.storage.data_folder import DataFolder, GrantedJoin
 from aeorsync.storage.signing_key import load_or_create_key
 from tests.support.commands.in_process import Call
 from tests.support.messages import assert_mentions
-from tests.support.repositories import open_repository, put
+from tests.support.storage.repositories import open_repository, put
 
 OLD, NEW = SigningKey(bytes(range(32))), SigningKey(bytes(range(1, 33)))
 

@@ -14,8 +14,8 @@ from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit, TargetNode, resolve_target
 from aeorsync.core.paths import ROOT
 from aeorsync.errors import UnauthorizedError
-from tests.support.certificates import CertificateAuthority
 from tests.support.commands.in_process import Call
+from tests.support.loopback.certificates import CertificateAuthority
 
 A, B = "http://a.example:1", "http://b.example:1"
 

@@ -13,12 +13,12 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.snapshots.snapshots import SNAPSHOTS
 from aeorsync.storage.store.lock import FolderLock
-from tests.support.advice import find_recommended_command
+from tests.support.cluster.cycles import remove
+from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.in_process import Call
-from tests.support.cycles import remove
 from tests.support.messages import assert_mentions
-from tests.support.no_history import keep_no_versions
-from tests.support.repositories import entry_at, files, open_repository, put, take_snapshot
+from tests.support.storage.no_history import keep_no_versions
+from tests.support.storage.repositories import entry_at, files, open_repository, put, take_snapshot
 
 
 def corrupt_pack_file(data: Path) -> None:

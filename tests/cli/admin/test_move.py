@@ -11,11 +11,11 @@ from obstore.store import LocalStore
 from aeorsync.config.settings import Exit
 from aeorsync.storage.data_folder import read_identity
 from aeorsync.storage.shared import opening
-from tests.support.advice import find_recommended_command
+from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.in_process import Call
-from tests.support.nodes import NodeFailedError, NodeProcess
-from tests.support.ports import REFUSING_URL
-from tests.support.postgres import running_postgres
+from tests.support.loopback.ports import REFUSING_URL
+from tests.support.nodes.processes import NodeFailedError, NodeProcess
+from tests.support.storage.postgres import running_postgres
 
 
 @pytest.fixture(scope="module")

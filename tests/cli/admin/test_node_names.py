@@ -5,7 +5,7 @@ import pytest
 from aeorsync.cli.admin import node_names
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
-from tests.support.ports import REFUSING_URL
+from tests.support.loopback.ports import REFUSING_URL
 
 
 @pytest.mark.parametrize("name", ["", "/", "None"])

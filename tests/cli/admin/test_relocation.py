@@ -27,10 +27,16 @@ from aeorsync.storage.records.revocations import REVOKED_UNTIL
 from aeorsync.storage.store.base import PACKS_MISSING_SINCE
 from aeorsync.storage.store.startup_checks import COPY_MARK
 from tests.storage.stores import flip_bit, lose_chunks, pack_files
-from tests.support import mounts
-from tests.support.backups import back_up, leave_to_other_nodes, read_files, ruin_page, write_files
-from tests.support.nodes import NodeProcess
+from tests.support.disks import mounts
+from tests.support.nodes.processes import NodeProcess
 from tests.support.seeded import seeded_bytes, seeded_uuid
+from tests.support.storage.backups import (
+    back_up,
+    leave_to_other_nodes,
+    read_files,
+    ruin_page,
+    write_files,
+)
 
 URL = "http://localhost:7000"
 NOTES = {f"/note-{number:03}": b"text %d" % number for number in range(300)}

@@ -10,7 +10,7 @@ from aeorsync.cli.admin import suspensions
 from aeorsync.config.settings import Exit
 from tests.support.api.public_links import CURL
 from tests.support.commands.processes import Run, aeorsync, environment, node, run
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 __all__ = ["environment", "node", "run"]
 

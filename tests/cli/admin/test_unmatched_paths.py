@@ -7,9 +7,9 @@ import pytest
 
 from aeorsync import Client
 from tests.support.commands.processes import Run, environment, node, run
-from tests.support.fast_kdf import quick_stretch
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private.fast_kdf import quick_stretch
 
 __all__ = ["environment", "node", "quick_stretch", "run"]
 

@@ -9,8 +9,8 @@ from textual.widgets import Static
 from aeorsync.cli.cluster.top_view import ClusterView, ConfirmDialog
 from aeorsync.config.settings import TargetNode
 from aeorsync.errors import NotFoundError
-from tests.support.loops import until
-from tests.support.ports import REFUSING_URL
+from tests.support.loopback.ports import REFUSING_URL
+from tests.support.timing.loops import until
 
 ORPHAN_WARNING = "3 files in /films are only on attic."
 

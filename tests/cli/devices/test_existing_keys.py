@@ -13,7 +13,7 @@ from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.auth.code_exchange import SharedSecret
 from aeorsync.core.paths import parse
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 
 @pytest.fixture(autouse=True)

@@ -10,7 +10,7 @@ import pytest
 
 from aeorsync.cli.devices import local_node
 from aeorsync.config.values import CommandError
-from tests.support.nodes import wait_until
+from tests.support.nodes.processes import wait_until
 
 STAND_IN_NODE = """
 import signal, sys, time

@@ -20,7 +20,7 @@ from aeorsync.folder.ledger.registry import StatusRecord
 from aeorsync.runtime.system.macos import services as macos_services
 from aeorsync.runtime.system.posix import service_commands
 from aeorsync.service.folder_status import ClientState, FolderStatus
-from tests.support.nodes import wait_until
+from tests.support.nodes.processes import wait_until
 
 URL = "https://nas.example"
 # Each fake keeps its state in $HOME/state.

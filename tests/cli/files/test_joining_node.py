@@ -7,8 +7,8 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.config.settings import Exit
+from tests.support.cluster.joining import node_in_first_sync
 from tests.support.commands.processes import node
-from tests.support.joining import node_in_first_sync
 
 __all__ = ["node"]
 

@@ -10,7 +10,7 @@ from aeorsync.cli.amounts import parse_moment
 from aeorsync.cli.files import restore_to_time, undelete
 from aeorsync.client.model import PointInTimeChange, RestoreResult, UndeleteResult
 from aeorsync.runtime.clock import format_exact_time
-from tests.support.ports import REFUSING_URL
+from tests.support.loopback.ports import REFUSING_URL
 
 
 async def test_a_preview_has_the_paths_of_all_pages() -> None:

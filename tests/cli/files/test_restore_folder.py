@@ -25,9 +25,9 @@ from aeorsync.service import local_restore
 from tests.support.commands.in_process import Call
 from tests.support.commands.laptops import Laptop, Make, checkpoint_time, laptop, node
 from tests.support.commands.machines import accept
-from tests.support.fast_kdf import quick_stretch
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, pair, pause
+from tests.support.nodes.processes import NodeProcess, pair, pause
+from tests.support.private.fast_kdf import quick_stretch
 
 __all__ = ["laptop", "node", "quick_stretch"]
 

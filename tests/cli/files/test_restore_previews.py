@@ -12,8 +12,8 @@ from aeorsync.client.base import BaseClient
 from aeorsync.config.settings import Exit
 from tests.support.commands.in_process import Call
 from tests.support.commands.laptops import checkpoint_time, node
-from tests.support.fast_kdf import quick_stretch
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private.fast_kdf import quick_stretch
 
 __all__ = ["node", "quick_stretch"]
 

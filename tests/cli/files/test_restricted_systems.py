@@ -14,7 +14,7 @@ from aeorsync.cli.files import target_folder
 from aeorsync.config.settings import Exit
 from aeorsync.errors import ConflictError
 from tests.support.commands.processes import node
-from tests.support.fuse_disk import mount_quirky_disk
+from tests.support.disks.fuse_disk import mount_quirky_disk
 from tests.support.restricted import programs
 from tests.support.restricted.layer import restricting
 from tests.support.restricted.systems import MACOS, WINDOWS

@@ -4,7 +4,7 @@ import pytest
 
 from aeorsync import Client
 from tests.support.commands.processes import environment, node, run
-from tests.support.fast_kdf import quick_stretch
+from tests.support.private.fast_kdf import quick_stretch
 
 __all__ = ["environment", "node", "quick_stretch", "run"]
 

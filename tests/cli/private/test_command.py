@@ -9,7 +9,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from tests.support.commands.private_folders import fill
 from tests.support.commands.processes import told
-from tests.support.ports import REFUSING_URL
+from tests.support.loopback.ports import REFUSING_URL
 from tools.folders.trees import look
 
 

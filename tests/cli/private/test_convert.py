@@ -15,9 +15,9 @@ from aeorsync.config.settings import Exit
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.errors import ConflictError
 from tests.support.commands.processes import pull_twice, told
-from tests.support.idle import await_idle
 from tests.support.library.private_folders import contents
-from tests.support.nodes import pair
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import pair
 from tests.support.seeded import seeded_bytes
 from tools.folders.trees import look
 

@@ -11,8 +11,8 @@ from aeorsync.config.settings import Exit
 from aeorsync.folder.disk import temp_names
 from aeorsync.runtime import private_marker
 from tests.support.commands.processes import told
+from tests.support.loopback.relay import Relay
 from tests.support.messages import assert_mentions
-from tests.support.relay import Relay
 
 PAGE = "SECRET dir/SECRET page"
 

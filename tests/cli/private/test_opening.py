@@ -13,8 +13,8 @@ from aeorsync.core.private.layout import MARKER_CONTENT
 from tests.support.commands.private_folders import fill
 from tests.support.commands.processes import told
 from tests.support.library.private_folders import chunks_of, contents, hidden, plant
+from tests.support.loopback.relay import Relay
 from tests.support.messages import assert_mentions
-from tests.support.relay import Relay
 from tools.folders.trees import look
 
 

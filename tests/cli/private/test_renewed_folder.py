@@ -7,8 +7,8 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.laptops import Laptop, Make, laptop, node
-from tests.support.fast_kdf import quick_stretch
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private.fast_kdf import quick_stretch
 
 __all__ = ["laptop", "node", "quick_stretch"]
 

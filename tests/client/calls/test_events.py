@@ -9,9 +9,9 @@ import pytest
 from aeorsync.client import AsyncClient, Client
 from aeorsync.client.model import Event
 from aeorsync.errors import UnavailableError
-from tests.support.loops import run
-from tests.support.nodes import NodeProcess
-from tests.support.ports import REFUSING_URL
+from tests.support.loopback.ports import REFUSING_URL
+from tests.support.nodes.processes import NodeProcess
+from tests.support.timing.loops import run
 
 
 def paths(events: list[Event]) -> list[str]:

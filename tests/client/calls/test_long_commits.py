@@ -16,9 +16,9 @@ from aeorsync.remote.connection import Connection
 from aeorsync.runtime.concurrency.task_group import loop_time
 from aeorsync.wire.blobs import CommitFile, CommitRequest, ConfigReply
 from aeorsync.wire.limits import GIB, KIB, MIB
-from tests.support.loops import run
-from tests.support.peer import make_response
+from tests.support.cluster.peer import make_response
 from tests.support.seeded import seeded_bytes
+from tests.support.timing.loops import run
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -20,11 +20,11 @@ from aeorsync.errors import (
 from aeorsync.remote.connection import Connection
 from aeorsync.wire.headers import format_etag
 from tests.remote.servers import Server, listening
+from tests.support.cluster.peer import Body
 from tests.support.library.clients import client_of
-from tests.support.loops import run
-from tests.support.nodes import NodeProcess
-from tests.support.peer import Body
+from tests.support.nodes.processes import NodeProcess
 from tests.support.seeded import seeded_bytes
+from tests.support.timing.loops import run
 
 
 async def all_of(client: AsyncClient, path: str = "/a", **part: int) -> bytes:

@@ -6,7 +6,7 @@ import pytest
 from aeorsync.client import Client
 from aeorsync.errors import BadRequestError, NotFoundError
 from tests.support.library.clients import store
-from tests.support.nodes import wait_until
+from tests.support.nodes.processes import wait_until
 
 
 def test_files_are_found_page_by_page(client: Client, http: httpx.Client, folder: str) -> None:

@@ -13,9 +13,9 @@ import pytest
 
 from aeorsync.client import AsyncClient, Client
 from tests.support.library.clients import client_of
-from tests.support.loops import run
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 from tests.support.seeded import seeded_bytes
+from tests.support.timing.loops import run
 
 LONG = [seeded_bytes(400_000) for _ in range(3)]
 """Content that is too large for a single request."""

@@ -16,9 +16,9 @@ from aeorsync.wire.blobs import CommitFile, CommitRequest
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.limits import MAX_CHUNK
 from tests.support.library.clients import client_of
-from tests.support.loops import run
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 from tests.support.seeded import seeded_bytes
+from tests.support.timing.loops import run
 
 
 def test_first_diff_is_full_and_later_diffs_are_incremental(client: Client, folder: str) -> None:

@@ -15,7 +15,7 @@ from aeorsync.errors import (
     UnauthorizedError,
 )
 from tests.support.library.clients import remove, store
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 
 @pytest.fixture

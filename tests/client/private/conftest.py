@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync import Client, PrivateFolder
-from tests.support.fast_kdf import quick_stretch
+from tests.support.private.fast_kdf import quick_stretch
 
 __all__ = ["quick_stretch"]
 

@@ -30,9 +30,9 @@ from aeorsync.client.private import reads, writes
 from aeorsync.wire import limits
 from tests.support.library.clients import client_of
 from tests.support.library.private_folders import chunks_of, contents, hidden, moment, plant
-from tests.support.loops import run
+from tests.support.loopback.relay import Relay
 from tests.support.messages import assert_mentions
-from tests.support.relay import Relay
+from tests.support.timing.loops import run
 
 LONG = Random(1).randbytes(4_500_000)
 """Content that is larger than one read batch."""

@@ -10,7 +10,7 @@ from aeorsync.client.private.piece_cache import PieceCache
 from aeorsync.core.private.seals import PieceOffsets
 from tests.support.library.clients import client_of
 from tests.support.library.private_folders import moment, renew
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
 
 DATA = Random(1).randbytes(12_000_000)
 LENGTH = 70_000

@@ -21,11 +21,11 @@ from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.node_metadata import NodeMetadata, NodeMetadataStore
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import PositionAhead, SyncAcknowledgement, VotingStatus
-from tests.support.clock import FakeClock
-from tests.support.cycles import remove
-from tests.support.guarantees import standalone_guarantees
-from tests.support.peer import FakePeer
-from tests.support.repositories import memory_repository, pull, put
+from tests.support.cluster.cycles import remove
+from tests.support.cluster.guarantees import standalone_guarantees
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.repositories import memory_repository, pull, put
+from tests.support.timing.clock import FakeClock
 
 SOON = 0.02
 

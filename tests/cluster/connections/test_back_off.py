@@ -13,9 +13,9 @@ from aeorsync.cluster.peers.records import Direction
 from aeorsync.cluster.push_receiver import PushPolicy
 from aeorsync.storage.repository import Repository
 from tests.cluster.pairs import SORRY, B, C, Network, run_peer_connection, wait_until_idle
-from tests.support.loops import now, run, until
-from tests.support.peer import FakePeer
-from tests.support.repositories import files, put
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.repositories import files, put
+from tests.support.timing.loops import now, run, until
 
 HOUR_S = 3600
 PROXY_ERROR = (502, b"Bad Gateway")

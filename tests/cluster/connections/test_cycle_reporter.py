@@ -6,8 +6,8 @@ import pytest
 
 from aeorsync.cluster.connections.cycle_reporter import CycleReporter
 from aeorsync.wire.peers import SyncAcknowledgement, VotingStatus
-from tests.support.loops import in_background
-from tests.support.peer import FakePeer
+from tests.support.cluster.peer import FakePeer
+from tests.support.timing.loops import in_background
 
 CYCLES = "/sync/cycles"
 WITH_DIGEST = (200, b'{"noted":0,"lists":"ab"}')

@@ -19,10 +19,10 @@ from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import SyncAcknowledgement
 from tests.cluster.pairs import run_peer_connection, status, wait_for_file, wait_until_idle
-from tests.support.cycles import context
-from tests.support.loops import in_background, now, until
-from tests.support.peer import FakePeer
-from tests.support.repositories import files, put
+from tests.support.cluster.cycles import context
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.repositories import files, put
+from tests.support.timing.loops import in_background, now, until
 
 pytestmark = pytest.mark.usefixtures("short_pauses")
 FULL = (503, b'{"error": "the disk is full"}')

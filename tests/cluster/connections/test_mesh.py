@@ -25,10 +25,10 @@ from aeorsync.storage.records.node_metadata import NODES, NodeMetadata
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import PeerSettings
 from tests.cluster.pairs import MIB, B, C, Network
-from tests.support.cycles import context, put_large, random_bytes
-from tests.support.loops import until
-from tests.support.peer import FakePeer
-from tests.support.repositories import get, memory_repository, put
+from tests.support.cluster.cycles import context, put_large, random_bytes
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.repositories import get, memory_repository, put
+from tests.support.timing.loops import until
 
 pytestmark = pytest.mark.usefixtures("short_pauses")
 ME = NodeMetadata("me", topology=Topology.JOINING)

@@ -25,11 +25,11 @@ from tests.cluster.pairs import (
     wait_for_file,
     wait_until_idle,
 )
-from tests.support.cycles import context, put_large, random_bytes, remove
-from tests.support.loops import now, until
-from tests.support.peer import FakePeer, make_response
-from tests.support.repositories import files, memory_repository, put
-from tests.support.small_disk import FakeStorageSpace
+from tests.support.cluster.cycles import context, put_large, random_bytes, remove
+from tests.support.cluster.peer import FakePeer, make_response
+from tests.support.disks.small_disk import FakeStorageSpace
+from tests.support.storage.repositories import files, memory_repository, put
+from tests.support.timing.loops import now, until
 
 pytestmark = pytest.mark.usefixtures("short_pauses")
 BAD = (b"bad", b"\xc1")

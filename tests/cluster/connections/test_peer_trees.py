@@ -13,9 +13,9 @@ from aeorsync.cluster.member import Member
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import ClockReadings, Heartbeat, HelloEvent, PeerSettings, TreeState
 from tests.cluster.pairs import NOW, B, Network, wait_until_idle
-from tests.support.loops import in_background
-from tests.support.peer import FakePeer
-from tests.support.repositories import get, put
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.repositories import get, put
+from tests.support.timing.loops import in_background
 
 INTERVAL_S = 4
 HEARTBEAT_S = 1

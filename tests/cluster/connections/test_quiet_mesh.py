@@ -17,7 +17,7 @@ from aeorsync.core.paths import parse, to_key
 from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.wire.peers import PeerSettings
-from tests.support.virtual_loop import Loop
+from tests.support.timing.virtual_loop import Loop
 from tools.simulation.acts import commit
 from tools.simulation.running import run_complete_nodes
 from tools.simulation.small import Schedule

@@ -5,7 +5,7 @@ import pytest
 from aeorsync.cluster.connections import recent_trees
 from aeorsync.cluster.connections.recent_trees import RecentTrees, trees_digest
 from aeorsync.storage.repository import Repository
-from tests.support.repositories import put
+from tests.support.storage.repositories import put
 
 
 def test_last_states_are_recognized(

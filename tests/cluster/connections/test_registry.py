@@ -11,10 +11,10 @@ from aeorsync.storage.records.members import Members
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import PeerPatch, PeerSettings
 from tests.cluster.pairs import B, C, Network, add, state
-from tests.support.clock import FakeClock
-from tests.support.loops import until
-from tests.support.peer import FakePeer
-from tests.support.repositories import files, put
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.repositories import files, put
+from tests.support.timing.clock import FakeClock
+from tests.support.timing.loops import until
 
 pytestmark = pytest.mark.usefixtures("short_pauses")
 NEW = "http://new:1"

@@ -12,9 +12,9 @@ from aeorsync.core.replication.failure_detector import DetectorSettings, Presenc
 from aeorsync.core.replication.peer_state import ConnectionEvent
 from aeorsync.storage.repository import Repository
 from tests.cluster.pairs import SORRY, run_peer_connection, status, wait_until_idle
-from tests.support.clock import FakeClock
-from tests.support.loops import run, until
-from tests.support.peer import FakePeer
+from tests.support.cluster.peer import FakePeer
+from tests.support.timing.clock import FakeClock
+from tests.support.timing.loops import run, until
 
 RECORD = PeerConnectionRecord(id=1, address="http://127.0.0.1:1")
 

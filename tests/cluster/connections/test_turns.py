@@ -3,7 +3,7 @@
 import asyncio
 
 from aeorsync.cluster.connections.turns import FirstPullTurns
-from tests.support.loops import now
+from tests.support.timing.loops import now
 
 
 async def start_times(durations: list[float], urgent_at: float | None = None) -> list[float]:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.members import opened
+from tests.support.cluster.members import opened
 from tools.simulation.cluster import Cluster
 
 

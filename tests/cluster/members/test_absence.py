@@ -22,9 +22,9 @@ from aeorsync.core.paths import SYSTEM, join, parse, to_key
 from aeorsync.errors import ConflictError, LongOfflineError, UnavailableError
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.records.members import Members
-from tests.support.clock import AdjustableClock
-from tests.support.nodes import wait_until
-from tests.support.repositories import entry_at, files, memory_repository, put
+from tests.support.nodes.processes import wait_until
+from tests.support.storage.repositories import entry_at, files, memory_repository, put
+from tests.support.timing.clock import AdjustableClock
 
 DAY_S = 86_400
 SURE, UNSURE = MissedDeletions(), MissedDeletions(is_reliable=False)

@@ -10,8 +10,8 @@ from aeorsync.errors import RetryableStartupError, StartupError
 from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.peer import PeerClient
 from aeorsync.wire.peers import JoinReply
-from tests.support.loops import run
-from tests.support.peer import make_response
+from tests.support.cluster.peer import make_response
+from tests.support.timing.loops import run
 
 KEY = SigningKey(bytes(range(32)))
 API_KEY = "aeor_k_" + "a" * 16 + "_" + "b" * 64

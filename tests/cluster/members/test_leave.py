@@ -16,8 +16,8 @@ from aeorsync.storage.records.members import JOINING, Members
 from aeorsync.storage.records.node_metadata import NodeMetadata, NodeMetadataStore
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import load_or_create_key
-from tests.support.clock import FakeClock
-from tests.support.repositories import exchange, files, memory_repository, put, put_many
+from tests.support.storage.repositories import exchange, files, memory_repository, put, put_many
+from tests.support.timing.clock import FakeClock
 
 
 @pytest.fixture

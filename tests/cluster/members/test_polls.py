@@ -10,8 +10,8 @@ from hypothesis import Phase, given, settings
 from aeorsync.cluster.members.polls import QUERIES_FOLDER, REPLIES_FOLDER
 from aeorsync.core.paths import join
 from aeorsync.storage.changes.operations import FileState, put_file
-from tests.support.loops import run
-from tests.support.members import AGE_MS, nodes, opened, perform, rounds, tombstones
+from tests.support.cluster.members import AGE_MS, nodes, opened, perform, rounds, tombstones
+from tests.support.timing.loops import run
 from tools.simulation.cluster import PARTS, PATHS, Cluster, Sim
 
 ONLY_A: dict[str, Any] = {"sync_paths": ("/a",)}

@@ -11,9 +11,9 @@ from aeorsync.core.replication.knowledge import Ack, to_vector
 from aeorsync.core.versions import Entry
 from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.records.members import ACKS
-from tests.support.loops import run
-from tests.support.members import AGE_MS, nodes, opened, perform, rounds, tombstones
-from tests.support.repositories import put
+from tests.support.cluster.members import AGE_MS, nodes, opened, perform, rounds, tombstones
+from tests.support.storage.repositories import put
+from tests.support.timing.loops import run
 from tools.simulation.cluster import PARTS, PATHS, Cluster
 
 NODES = st.integers(0, 4)

@@ -14,10 +14,10 @@ from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.purges import purge_and_record
 from aeorsync.storage.snapshots.purge import preview_purge
 from tests.storage.shortcuts import snapshot
-from tests.support.clock import FakeClock
-from tests.support.loops import in_background, run
-from tests.support.maintenance import remaining_purge_work
-from tests.support.repositories import memory_repository, put
+from tests.support.storage.maintenance import remaining_purge_work
+from tests.support.storage.repositories import memory_repository, put
+from tests.support.timing.clock import FakeClock
+from tests.support.timing.loops import in_background, run
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

@@ -15,8 +15,8 @@ from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.accounts import KEY_SCHEMA
 from aeorsync.storage.records.json_records import RecordStore
 from aeorsync.wire.peers import PeerSettings
-from tests.support.cycles import random_bytes
-from tests.support.repositories import get
+from tests.support.cluster.cycles import random_bytes
+from tests.support.storage.repositories import get
 from tools.simulation.acts import commit
 from tools.simulation.running import run_complete_nodes
 from tools.simulation.small import Schedule

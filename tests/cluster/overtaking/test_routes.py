@@ -25,9 +25,9 @@ from tests.cluster.overtaking.pair import (
     Pair,
     run,
 )
-from tests.support.repositories import entry_at
+from tests.support.disks.small_disk import FakeStorageSpace
 from tests.support.seeded import seeded_bytes
-from tests.support.small_disk import FakeStorageSpace
+from tests.support.storage.repositories import entry_at
 from tools.simulation.running import run_complete_nodes
 
 pytestmark = pytest.mark.usefixtures("real_time")  # the simulation has its own virtual time

@@ -21,9 +21,9 @@ from aeorsync.cluster.pull.plan import Problem
 from aeorsync.core.versions import Content
 from aeorsync.errors import UnavailableError
 from aeorsync.storage.records.sync_history import CycleRow
-from tests.support.clock import FakeClock
-from tests.support.loops import run, until
-from tests.support.peer import ADDRESS
+from tests.support.cluster.peer import ADDRESS
+from tests.support.timing.clock import FakeClock
+from tests.support.timing.loops import run, until
 
 CONNECTION = PeerConnectionRecord(id=1, address=ADDRESS, node_id=2)
 

@@ -4,8 +4,8 @@ from collections.abc import Awaitable
 
 import pytest
 
-from tests.support.loops import call_test
-from tests.support.placement import Story
+from tests.support.cluster.placement import Story
+from tests.support.timing.loops import call_test
 from tools.simulation.placed import Placed
 from tools.simulation.running import act
 from tools.simulation.small import Schedule

@@ -22,9 +22,9 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.tree.views import NodeCache
 from aeorsync.wire.holdings import HeldFile
 from tests.cluster.pairs import put_each
-from tests.support.clock import FakeClock
-from tests.support.placement import Story
-from tests.support.repositories import put
+from tests.support.cluster.placement import Story
+from tests.support.storage.repositories import put
+from tests.support.timing.clock import FakeClock
 from tools.simulation.placed import FOLDER, PLACED, ZONES, Placed, PlacedNode
 from tools.simulation.running import act
 from tools.simulation.small import Schedule

@@ -16,9 +16,9 @@ from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
 from tests.cluster.pairs import put_each
-from tests.support.cycles import remove
-from tests.support.fake_placement import FakePlacement
-from tests.support.repositories import put
+from tests.support.cluster.cycles import remove
+from tests.support.cluster.fake_placement import FakePlacement
+from tests.support.storage.repositories import put
 
 
 class FakeHolders:

@@ -19,9 +19,9 @@ from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
-from tests.support.clock import FakeClock
-from tests.support.placement import Story
-from tests.support.repositories import memory_repository, put
+from tests.support.cluster.placement import Story
+from tests.support.storage.repositories import memory_repository, put
+from tests.support.timing.clock import FakeClock
 from tools.simulation.placed import FOLDER, PlacedNode
 
 

@@ -5,9 +5,9 @@ import asyncio
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Content
-from tests.support.placement import Story
-from tests.support.repositories import put
+from tests.support.cluster.placement import Story
 from tests.support.seeded import seeded_bytes
+from tests.support.storage.repositories import put
 from tools.simulation.disk import LimitedSpace
 from tools.simulation.placed import REPLACE_S, PlacedNode
 

@@ -22,9 +22,9 @@ from aeorsync.storage.records.placement import PlacementGroup
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.wire.holdings import HeldFile
-from tests.support.fake_placement import FakePlacement
-from tests.support.postgres import PostgresServer, running_postgres
-from tests.support.repositories import get, put
+from tests.support.cluster.fake_placement import FakePlacement
+from tests.support.storage.postgres import PostgresServer, running_postgres
+from tests.support.storage.repositories import get, put
 
 pytestmark = pytest.mark.usefixtures("real_time")
 FILM = "/away/film"

@@ -6,9 +6,9 @@ from contextlib import ExitStack, closing
 import pytest
 
 from tests.cluster.pull.film import FILM
-from tests.support.cycles import cycle, put_large
-from tests.support.peer import FakePeer
-from tests.support.repositories import memory_repository
+from tests.support.cluster.cycles import cycle, put_large
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.repositories import memory_repository
 
 
 @pytest.fixture

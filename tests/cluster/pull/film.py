@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from aeorsync.cluster.pull.cycle import run_cycle
 from aeorsync.runtime.concurrency.throttle import Throttle
 from tests.cluster.pairs import MIB, content_of
-from tests.support.cycles import context, random_bytes
+from tests.support.cluster.cycles import context, random_bytes
 
 FILM = random_bytes(12 * MIB)
 FAST = 4 * MIB  # bytes per second

@@ -15,11 +15,11 @@ from aeorsync.wire import framing
 from aeorsync.wire.brief import UnchangedReply, state_digest
 from aeorsync.wire.sync import DiffEnd, pack
 from tests.cluster.pairs import put_each, saved_cursor, versions_in_conflict
-from tests.support.cycles import context, cycle, random_bytes, remove
-from tests.support.loops import run
-from tests.support.no_history import keep_no_versions
-from tests.support.peer import FakePeer
-from tests.support.repositories import files, put
+from tests.support.cluster.cycles import context, cycle, random_bytes, remove
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.no_history import keep_no_versions
+from tests.support.storage.repositories import files, put
+from tests.support.timing.loops import run
 
 WANTED = {f"/d{i % 2}/f{i:02}": random_bytes(i + 1, i) for i in range(23)}
 """With their folders, 25 entries."""

@@ -12,10 +12,10 @@ from aeorsync.cluster.push_receiver import PushPolicy, PushReceiver
 from aeorsync.errors import UnavailableError
 from tests.cluster.pairs import MIB, chunk_ids_of, content_of
 from tests.cluster.pull.film import ALONE_S, FAST, FILM, pull, remote_at, requested_share
-from tests.support.cycles import context
-from tests.support.loops import in_background, now, run, until
-from tests.support.peer import FakePeer
-from tests.support.repositories import get
+from tests.support.cluster.cycles import context
+from tests.support.cluster.peer import FakePeer
+from tests.support.storage.repositories import get
+from tests.support.timing.loops import in_background, now, run, until
 
 
 @pytest.fixture

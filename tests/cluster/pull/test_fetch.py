@@ -17,12 +17,12 @@ from aeorsync.wire.framing import Codec, encode_chunk
 from aeorsync.wire.sync import IDS_TYPE
 from tests.cluster.pairs import MIB, chunk_ids_of, content_of, put_each
 from tests.storage.stores import lose_chunks
-from tests.support.clock import FakeClock
-from tests.support.cycles import cycle, put_large, random_bytes, remove
+from tests.support.cluster.cycles import cycle, put_large, random_bytes, remove
+from tests.support.cluster.peer import FakePeer
+from tests.support.disks.small_disk import FakeStorageSpace
 from tests.support.messages import assert_mentions
-from tests.support.peer import FakePeer
-from tests.support.repositories import files, get, put
-from tests.support.small_disk import FakeStorageSpace
+from tests.support.storage.repositories import files, get, put
+from tests.support.timing.clock import FakeClock
 
 OLD = random_bytes(MIB)
 

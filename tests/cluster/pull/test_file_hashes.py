@@ -13,8 +13,8 @@ from aeorsync.core.versions import Content
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.limits import MAX_CHUNK
 from tests.cluster.pairs import MIB, chunk_ids_of, content_of
-from tests.support.cycles import put_large, random_bytes
-from tests.support.repositories import memory_repository
+from tests.support.cluster.cycles import put_large, random_bytes
+from tests.support.storage.repositories import memory_repository
 
 
 @pytest.fixture(scope="module")

@@ -19,12 +19,12 @@ from aeorsync.storage.maintenance import unfinished_downloads
 from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
-from tests.support.chunk_windows import PART_SIZE, put_parts, set_window
-from tests.support.clock import FakeClock
-from tests.support.cycles import context, cycle
-from tests.support.loops import run
-from tests.support.peer import Body, FakePeer, Frames
-from tests.support.repositories import get, memory_repository
+from tests.support.cluster.cycles import context, cycle
+from tests.support.cluster.peer import Body, FakePeer, Frames
+from tests.support.storage.chunk_windows import PART_SIZE, put_parts, set_window
+from tests.support.storage.repositories import get, memory_repository
+from tests.support.timing.clock import FakeClock
+from tests.support.timing.loops import run
 
 PARTS = [Random(number).randbytes(PART_SIZE) for number in range(200)]
 DATA = b"".join(PARTS)

@@ -21,14 +21,20 @@ from aeorsync.wire.deltas import encode_delta
 from aeorsync.wire.limits import MAX_FILE_CHUNKS
 from tests.cluster.pairs import content_of
 from tests.storage.stores import lose_chunks
-from tests.support.chunk_windows import PART_SIZE, make_parts, peak_bytes, put_parts, set_window
-from tests.support.clock import FakeClock
-from tests.support.cycles import context, cycle
-from tests.support.loops import run
+from tests.support.cluster.cycles import context, cycle
+from tests.support.cluster.peer import FakePeer
+from tests.support.disks.small_disk import FakeStorageSpace
 from tests.support.messages import assert_mentions
-from tests.support.peer import FakePeer
-from tests.support.repositories import files, get, put
-from tests.support.small_disk import FakeStorageSpace
+from tests.support.storage.chunk_windows import (
+    PART_SIZE,
+    make_parts,
+    peak_bytes,
+    put_parts,
+    set_window,
+)
+from tests.support.storage.repositories import files, get, put
+from tests.support.timing.clock import FakeClock
+from tests.support.timing.loops import run
 
 PARTS = make_parts(1000)
 DATA = b"".join(PARTS)

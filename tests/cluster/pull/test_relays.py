@@ -13,9 +13,9 @@ from aeorsync.cluster.pull.referrals import Referrals
 from aeorsync.wire.framing import Codec, encode_chunk
 from tests.cluster.pairs import MIB, chunk_ids_of
 from tests.cluster.pull.film import ALONE_S, FAST, FILM, remote_at, requested_share
-from tests.support.cycles import context, put_large, random_bytes
-from tests.support.loops import now, until
-from tests.support.repositories import get
+from tests.support.cluster.cycles import context, put_large, random_bytes
+from tests.support.storage.repositories import get
+from tests.support.timing.loops import now, until
 
 
 class Receiver:

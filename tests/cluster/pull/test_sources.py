@@ -4,7 +4,7 @@ import asyncio
 
 from aeorsync.cluster.pull.sources import ChunkSource, Claim
 from tests.cluster.pairs import MIB
-from tests.support.loops import now
+from tests.support.timing.loops import now
 
 
 def begin_claim(source: ChunkSource | None = None) -> Claim:

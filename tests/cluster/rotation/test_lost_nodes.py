@@ -15,7 +15,7 @@ from aeorsync.cluster.rotation.follower import RotationFollower
 from aeorsync.core.auth.rotation import make_notice
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.rotation_files import KnownMember, Pin, RotationFiles
-from tests.support.rotations import (
+from tests.support.cluster.rotations import (
     CLEANUP,
     LOST,
     NEW,

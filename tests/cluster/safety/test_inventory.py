@@ -10,7 +10,7 @@ from aeorsync.cluster.safety.parts import split_digests
 from aeorsync.cluster.safety.tally import FileGroup, Tally
 from aeorsync.core.paths import parse
 from aeorsync.storage.changes.operations import delete
-from tests.support.repositories import memory_repository, open_repository, pull, put
+from tests.support.storage.repositories import memory_repository, open_repository, pull, put
 
 
 def updated(inventory):

@@ -5,7 +5,7 @@ from aeorsync.cluster.safety.table import ReportTable
 from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.node_reports import NodeReport
 from aeorsync.wire.peers import HelloEvent
-from tests.support.clock import FakeClock
+from tests.support.timing.clock import FakeClock
 
 HUB, HOME, CABIN, SHED, BARN = 1, 2, 3, 4, 5
 

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from aeorsync.core.chunks.delta_bases import DeltaBaseFinder
 from aeorsync.core.chunks.packed import ChunkList, IdIndex, PackedIds
-from tests.support.chunk_windows import peak_bytes
+from tests.support.storage.chunk_windows import peak_bytes
 
 
 def id_of(number: int) -> bytes:

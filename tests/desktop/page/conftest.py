@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.desktop_page import Computer, computer_with_page
-from tests.support.nodes import NodeProcess
+from tests.support.desktop.page import Computer, computer_with_page
+from tests.support.nodes.processes import NodeProcess
 
 
 @pytest.fixture(scope="module")

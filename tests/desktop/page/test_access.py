@@ -11,7 +11,7 @@ import pytest
 from aeorsync.desktop.page import access, actions, links
 from aeorsync.desktop.page.server import PageServer
 from aeorsync.errors import BusyError, StartupError
-from tests.support.desktop_page import Computer
+from tests.support.desktop.page import Computer
 
 
 def test_every_route_with_data_requires_a_token_in_a_header(computer: Computer) -> None:

@@ -14,17 +14,17 @@ from aeorsync.desktop.page import commands
 from aeorsync.desktop.page.links import View, create_link
 from aeorsync.runtime import private_marker
 from aeorsync.service.folder_list import user_pauses
-from tests.support import browser as browsers
-from tests.support.browser import (
+from tests.support.console import browser as browsers
+from tests.support.console.actions import expect_text, press
+from tests.support.console.browser import (
     PageErrors,
     audit_accessibility,
     check_dialog,
     check_layout,
     containing,
 )
-from tests.support.console import expect_text, press
-from tests.support.desktop_page import Computer
-from tests.support.nodes import NodeProcess
+from tests.support.desktop.page import Computer
+from tests.support.nodes.processes import NodeProcess
 from tests.support.pictures import blank_png
 
 SVG = b"""<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9">

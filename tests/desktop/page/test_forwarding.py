@@ -10,8 +10,8 @@ from aeorsync.desktop.page import links
 from aeorsync.desktop.page.links import View
 from aeorsync.errors import StartupError
 from aeorsync.runtime import private_marker
-from tests.support.desktop_page import Computer, Folder, computer_with_page
-from tests.support.nodes import NodeProcess
+from tests.support.desktop.page import Computer, Folder, computer_with_page
+from tests.support.nodes.processes import NodeProcess
 
 SCRIPT = b"<script>alert(1)</script>"
 

@@ -5,8 +5,8 @@ import shutil
 import pytest
 
 from aeorsync.service.folder_list import list_folders
-from tests.support.desktop_page import Computer, Folder
-from tests.support.nodes import NodeProcess
+from tests.support.desktop.page import Computer, Folder
+from tests.support.nodes.processes import NodeProcess
 
 PHOTOS = [*(f"photos/{number}.jpg" for number in range(60)), "loose.jpg"]
 OTHERS = ["edited here", "edited there", "deleted there"]

@@ -20,8 +20,8 @@ from aeorsync.folder.disk.root import (
 )
 from aeorsync.runtime.system import files
 from aeorsync.runtime.system.linux import rename
-from tests.support.folders import change, put, texts
-from tests.support.name_folding import fold_case, strip_trailing_dots
+from tests.support.disks.name_folding import fold_case, strip_trailing_dots
+from tests.support.folders.local import change, put, texts
 from tests.support.restricted.selection import needs
 from tests.support.restricted.systems import Capability
 

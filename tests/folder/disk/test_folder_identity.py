@@ -15,7 +15,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.watch.retry import keeps_folder_open
 from aeorsync.runtime.system import files
 from aeorsync.runtime.system.linux import mounts
-from tests.support.folders import ScannedFolder
+from tests.support.folders.local import ScannedFolder
 
 
 @pytest.fixture

@@ -18,9 +18,9 @@ from aeorsync.folder.download import large_files
 from aeorsync.folder.download.large_files import LargeDownload
 from aeorsync.runtime import randomness
 from tests.folder.scenarios import PersonFactory, are_equal, sync, sync_with_failure
-from tests.support.nodes import NodeProcess
-from tests.support.private import PrivateFolderSetup
-from tests.support.synced_folders import SyncedFolder
+from tests.support.folders.synced_folders import SyncedFolder
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private.folders import PrivateFolderSetup
 
 FEW_CHUNKS = 5 * MAX_CHUNK
 

@@ -17,7 +17,7 @@ from aeorsync.wire.deltas import DeltaBases
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import KIB
 from tests.folder.scenarios import Person, are_equal
-from tests.support.loops import until
+from tests.support.timing.loops import until
 
 pytestmark = pytest.mark.usefixtures("whole_plans")
 

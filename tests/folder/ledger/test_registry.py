@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from aeorsync.folder.ledger.registry import FolderRecord, FolderState, StatusRecord, StoredProblem
-from tests.support.small_disk import fill_disk, tmpfs
+from tests.support.disks.small_disk import fill_disk, tmpfs
 
 
 @pytest.mark.starts_process

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.folder.ledger.user_pauses import METERED_PAUSE_S, PauseReason, Pauses
-from tests.support.clock import FakeClock
+from tests.support.timing.clock import FakeClock
 
 A, B = Path("/a"), Path("/b")
 HOUR_MS = 3_600_000

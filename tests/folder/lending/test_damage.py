@@ -14,8 +14,8 @@ from blake3 import blake3
 from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.folder.lending.switch import request_lending
 from tests.folder.scenarios import NO_DELETE_LIMIT, Person
-from tests.support import mounts
-from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
+from tests.support.disks import mounts
+from tests.support.nodes.processes import NodeProcess, await_peer_connections, wait_until
 from tests.support.seeded import seeded_bytes
 
 SMALL, LARGE = 500_000, 20_000_000

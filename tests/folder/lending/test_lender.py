@@ -34,10 +34,11 @@ from tests.folder.scenarios import (
     wait_for_content,
     watching_all,
 )
-from tests.support import mounts, slices
-from tests.support.loops import run, until
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.private import PrivateFolderSetup
+from tests.support.disks import mounts
+from tests.support.folders import slices
+from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.private.folders import PrivateFolderSetup
+from tests.support.timing.loops import run, until
 
 MB = 1_000_000
 BOTH_DISKS = pytest.mark.parametrize("disk", ["btrfs", "xfs"], indirect=True)

@@ -39,11 +39,11 @@ from tests.folder.scenarios import (
     sync_with_failure,
     sync_with_lost_response,
 )
-from tests.support.hosts import KilledError
-from tests.support.idle import await_idle
-from tests.support.name_folding import fold_case
-from tests.support.nodes import NodeProcess, pair, pause
-from tests.support.synced_folders import tree
+from tests.support.disks.name_folding import fold_case
+from tests.support.folders.synced_folders import tree
+from tests.support.nodes.hosts import KilledError
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, pair, pause
 
 REFUSED = UnavailableError("the disk refused the ledger")
 

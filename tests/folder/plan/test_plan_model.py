@@ -14,7 +14,7 @@ import pytest
 
 from aeorsync.core.reconcile import FOLDER, State
 from aeorsync.core.versions import Kind
-from tests.support.plan_model import (
+from tests.support.folders.plan_model import (
     Client,
     Server,
     Tree,

@@ -11,7 +11,7 @@ from aeorsync.folder.scan import ignore
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, MAX_FILE_SIZE, Ignore, PathFilter
 from aeorsync.folder.scan.patterns import MAX_PATTERNS, parse
 from aeorsync.runtime.system import files, volumes
-from tests.support.folders import ScannedFolder
+from tests.support.folders.local import ScannedFolder
 from tests.support.restricted.selection import needs
 from tests.support.restricted.systems import Capability
 

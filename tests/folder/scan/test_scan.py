@@ -24,7 +24,7 @@ from aeorsync.folder.scan import listing
 from aeorsync.folder.scan import scan as scan_module
 from aeorsync.folder.scan.listing import Listing
 from tests.folder.scenarios import record_calls
-from tests.support.folders import ScannedFolder
+from tests.support.folders.local import ScannedFolder
 from tests.support.restricted.selection import needs
 from tests.support.restricted.systems import Capability
 

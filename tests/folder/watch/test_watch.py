@@ -20,10 +20,10 @@ from aeorsync.folder.watch.reported import ReportedChanges
 from aeorsync.folder.watch.watch import SMALL_BURST_PATHS, FolderWatcher, WatchTiming
 from aeorsync.runtime.system.interface.changes import FileChange
 from aeorsync.runtime.system.linux import inotify, mounts
-from tests.support.loops import run
 from tests.support.messages import assert_mentions
 from tests.support.restricted.selection import needs
 from tests.support.restricted.systems import Capability
+from tests.support.timing.loops import run
 
 SLOW = WatchTiming(quiet=0.03, rescan=100.0, poll=100.0)
 LONG_DEBOUNCE = WatchTiming(quiet=60.0, small_burst_quiet=60.0, rescan=100.0, poll=100.0)

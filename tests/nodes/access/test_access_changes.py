@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from tests.support.commands.processes import Run, told
-from tests.support.idle import await_idle
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, pause, wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, pause, wait_until
 from tests.support.seeded import seeded_bytes
 
 REPORT = {"X-Ack-Report": "1"}

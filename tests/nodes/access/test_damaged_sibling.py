@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.command_runner import commands_in_one_process, runner
+from tests.support.commands.command_runner import commands_in_one_process, runner
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 from tools.folders.clients import FolderProcess
 
 __all__ = ["commands_in_one_process", "runner"]

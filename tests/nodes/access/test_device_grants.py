@@ -6,8 +6,8 @@ from urllib.parse import urlsplit
 from tests.support.commands.machines import accept
 from tests.support.commands.processes import SOON
 from tests.support.commands.search import find, paths
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, Pair, have_same_tree, pair
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, have_same_tree, pair
 
 
 def status(node: NodeProcess, url: str, key: str | None = None) -> int:

@@ -8,14 +8,14 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.config.settings import Exit
-from tests.support.advice import find_recommended_command
-from tests.support.command_runner import commands_in_one_process, runner
 from tests.support.commands import machines
+from tests.support.commands.advice import find_recommended_command
+from tests.support.commands.command_runner import commands_in_one_process, runner
 from tests.support.commands.device_keys import accept, add_folders, admin, nas, profile_names
 from tests.support.commands.machines import Machine, Make, machine
 from tests.support.commands.processes import COMMAND
-from tests.support.nodes import NodeProcess
-from tests.support.terminal import Terminal
+from tests.support.commands.terminal import Terminal
+from tests.support.nodes.processes import NodeProcess
 
 __all__ = ["admin", "commands_in_one_process", "machine", "nas", "runner"]
 

@@ -3,13 +3,13 @@
 import subprocess
 
 from aeorsync.config.settings import Exit
-from tests.support.advice import find_recommended_command
-from tests.support.command_runner import commands_in_one_process, runner
+from tests.support.commands.advice import find_recommended_command
+from tests.support.commands.command_runner import commands_in_one_process, runner
 from tests.support.commands.device_keys import accept, admin, nas, profile_names
 from tests.support.commands.machines import Machine, Make, machine
 from tests.support.commands.processes import COMMAND
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 __all__ = ["admin", "commands_in_one_process", "machine", "nas", "runner"]
 

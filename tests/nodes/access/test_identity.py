@@ -10,8 +10,8 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.registry import FolderRegistry, StatusRecord
 from tests.support.commands.processes import Run, aeorsync, refused_start, told
-from tests.support.idle import await_idle
-from tests.support.nodes import (
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import (
     NO_TLS,
     NodeProcess,
     is_active,

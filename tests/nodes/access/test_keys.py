@@ -9,8 +9,8 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import Run, aeorsync, told
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, Pair, have_same_tree
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, have_same_tree
 
 READ = [{"/docs/**": "-r--l---"}]
 

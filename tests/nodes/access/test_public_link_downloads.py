@@ -12,7 +12,7 @@ from urllib.parse import quote, urlsplit
 import pytest
 
 from aeorsync.api.state.unfinished_downloads import MAX_COPIES
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 MIB = 1 << 20
 LARGE = random.Random(0).randbytes(24 * MIB)

@@ -5,9 +5,9 @@ from pathlib import Path
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import Run, told
-from tests.support.idle import await_idle
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 
 def curl(*words: str, data: bytes = b"") -> bytes:

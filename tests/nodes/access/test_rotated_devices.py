@@ -6,9 +6,9 @@ from contextlib import ExitStack
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.support.idle import await_idle
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
 from tools.folders.clients import FolderProcess
 
 AUTO = ("--tls", "auto")

@@ -11,9 +11,9 @@ import pytest
 from aeorsync.config.profiles import Profile, Profiles
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import aeorsync, peer_token, refused_start
-from tests.support.idle import await_idle
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 LIMITED = {"label": "laptop", "rules": [{"/work/**": "crudl---"}, {"**": "--------"}]}
 

@@ -11,10 +11,10 @@ from aeorsync.errors import BadRequestError
 from aeorsync.storage.backup.state import read_state
 from tests.support.api.apps import FILES, UPLOADS
 from tests.support.commands.processes import aeorsync
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.patches import patched
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.processes.patches import patched
 from tests.support.seeded import seeded_bytes
 from tools.folders.clients import FolderProcess
 

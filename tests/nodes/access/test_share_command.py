@@ -6,7 +6,7 @@ import shlex
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.support.command_runner import commands_in_one_process, runner
+from tests.support.commands.command_runner import commands_in_one_process, runner
 from tests.support.commands.machines import machine
 
 __all__ = ["commands_in_one_process", "machine", "runner"]

@@ -5,8 +5,8 @@ import time
 import pytest
 
 from tests.support.commands.machines import accept
-from tests.support.idle import await_idle
-from tests.support.nodes import pair, pause
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import pair, pause
 
 
 def test_a_restore_that_undoes_another_nodes_archiving_suspends_only_the_successor(tmp_path):

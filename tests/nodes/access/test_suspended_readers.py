@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.desktop_page import computer_with_page
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, pair
+from tests.support.desktop.page import computer_with_page
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, pair
 
 HR = "/docs/hr"
 

@@ -9,9 +9,9 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import Run
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.ports import free_port
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 AUTO = ("--tls", "auto")
 Cluster = tuple[NodeProcess, NodeProcess]

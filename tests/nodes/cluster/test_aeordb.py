@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.aeordb import AeorDB, serving
+from tests.support.aeordb.fake_node import AeorDB, serving
+from tests.support.cluster.cycles import random_bytes
 from tests.support.commands.processes import SOON
-from tests.support.cycles import random_bytes
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, is_active, wait_until
-from tests.support.patches import patched
+from tests.support.nodes.processes import NodeProcess, is_active, wait_until
+from tests.support.processes.patches import patched
 
 
 class Two:

@@ -14,8 +14,8 @@ from tests.support.commands.processes import (
     put_back,
     put_back_late,
 )
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, have_same_tree, is_active, pair, wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, have_same_tree, is_active, pair, wait_until
 from tests.support.seeded import seeded_bytes
 
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.clock import skewed
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, pair, root_of, wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, pair, root_of, wait_until
+from tests.support.timing.clock import skewed
 
 DAY = 86_400
 

@@ -7,10 +7,10 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import Run, told
-from tests.support.idle import await_idle
+from tests.support.loopback.ports import free_port
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, Pair, wait_until
-from tests.support.ports import free_port
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, wait_until
 
 
 @pytest.fixture

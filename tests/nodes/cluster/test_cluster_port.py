@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, Pair, wait_until
-from tests.support.ports import free_port
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, wait_until
 
 TOKEN, ADMIN, SECOND = "open sesame", "for admins", "close sesame"
 OK = b'\0\0\0\x12{"type":"auth_ok"}'

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands.processes import backup, put_back
-from tests.support.network import on_a_network
-from tests.support.nodes import mesh, pair, wait_until
+from tests.support.networks.network import on_a_network
+from tests.support.nodes.processes import mesh, pair, wait_until
 from tools.registers.clients import Client, Notes, read_everywhere, working
 from tools.registers.cluster import Cluster
 

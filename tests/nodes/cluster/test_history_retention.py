@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 from aeorsync.core.hashing import content_hash
-from tests.support.clock import skewed
 from tests.support.commands.processes import SOON, Run, told
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, have_same_tree, pair
+from tests.support.disks.small_disk import fill_disk, remove_files, tmpfs
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, have_same_tree, pair
 from tests.support.seeded import seeded_bytes
-from tests.support.small_disk import fill_disk, remove_files, tmpfs
+from tests.support.timing.clock import skewed
 
 OLD = seeded_bytes(3_000_000)
 DELETED = seeded_bytes(50_000)

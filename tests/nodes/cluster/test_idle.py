@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands.processes import hidden_pair
-from tests.support.idle import Activity, await_idle
-from tests.support.nodes import NodeProcess, Pair, pause, wait_until
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.idle import Activity, await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, pause, wait_until
 from tests.support.seeded import seeded_bytes
 
 

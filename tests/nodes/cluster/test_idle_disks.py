@@ -3,10 +3,10 @@
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.support.aeordb import AeorDB, serving
+from tests.support.aeordb.fake_node import AeorDB, serving
 from tests.support.commands.processes import SOON
-from tests.support.nodes import NodeProcess, is_active, wait_until
-from tests.support.ports import free_port
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.processes import NodeProcess, is_active, wait_until
 
 
 def size_and_time(path: Path) -> tuple[int, int] | None:

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.commands.processes import Run
-from tests.support.idle import await_idle
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, Pair, wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, wait_until
 from tests.support.seeded import seeded_bytes
 
 BRIEFLY = {"X-Ack-Timeout": "0.5"}

@@ -11,11 +11,11 @@ import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.support.advice import find_recommended_command
+from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.processes import SOON, Run, absence, aeorsync, backup, peer_token, told
-from tests.support.idle import await_idle
 from tests.support.messages import assert_mentions
-from tests.support.nodes import (
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import (
     NodeFailedError,
     NodeProcess,
     Pair,

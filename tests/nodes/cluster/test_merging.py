@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, have_same_tree, pair, pause
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, have_same_tree, pair, pause
 
 
 def conflicts(node: NodeProcess) -> list[str]:

@@ -12,8 +12,8 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.commands.processes import hidden_pair
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, Pair, is_active, pair, wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, is_active, pair, wait_until
 from tests.support.seeded import seeded_bytes
 
 """Cycles that the node ran itself. Cycles run by its peer are reported slightly later."""

@@ -3,11 +3,11 @@
 from pathlib import Path
 
 from tests.support.commands.processes import Run
-from tests.support.idle import await_idle
-from tests.support.inboxes import SECRET, Inbox, http_inbox, mail_inbox
-from tests.support.nodes import NodeProcess, is_active, pair, wait_until
-from tests.support.patches import patched
-from tests.support.ports import free_port
+from tests.support.loopback.inboxes import SECRET, Inbox, http_inbox, mail_inbox
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, is_active, pair, wait_until
+from tests.support.processes.patches import patched
 
 
 def hurried(flags: Path) -> dict[str, str]:

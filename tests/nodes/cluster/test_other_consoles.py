@@ -6,8 +6,8 @@ from typing import Any
 import httpx
 
 from tests.support.commands.processes import SOON
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, Pair, pair, wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, pair, wait_until
 from tests.support.seeded import seeded_bytes
 
 CLUSTER = "/api/console/cluster"

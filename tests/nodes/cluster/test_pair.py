@@ -5,9 +5,9 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, Pair, have_same_tree, pair
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, have_same_tree, pair
 from tests.support.seeded import seeded_bytes
 
 

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands.processes import SOON, pull_twice, seconds_until
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, Pair, have_same_tree, pair, wait_until
-from tests.support.ports import free_port
-from tests.support.relay import Relay
+from tests.support.loopback.ports import free_port
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, have_same_tree, pair, wait_until
 from tests.support.seeded import seeded_bytes
 from tools.folders.clients import FolderProcess
 from tools.folders.trees import look

@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 
 from tests.support.commands.processes import SOON
-from tests.support.idle import await_idle
-from tests.support.name_server import NAME, NameServer
-from tests.support.nodes import NodeProcess, have_same_tree, is_active, pair, wait_until
-from tests.support.ports import REFUSING_URL, free_port
+from tests.support.loopback.name_server import NAME, NameServer
+from tests.support.loopback.ports import REFUSING_URL, free_port
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, have_same_tree, is_active, pair, wait_until
 
 
 def is_linked(*nodes: NodeProcess) -> bool:

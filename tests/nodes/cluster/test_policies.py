@@ -10,11 +10,11 @@ from aeorsync.config.settings import Exit
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
 from tests.support.commands.processes import SOON, Run, backup, pull_twice, put_back, told
-from tests.support.idle import await_idle
+from tests.support.folders.synced_folders import SyncedFolder
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, have_same_tree, mesh, pair, wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, have_same_tree, mesh, pair, wait_until
 from tests.support.seeded import seeded_bytes
-from tests.support.synced_folders import SyncedFolder
 
 
 def say(node: NodeProcess, path: str, **said: Any) -> None:

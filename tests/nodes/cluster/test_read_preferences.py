@@ -6,8 +6,8 @@ from collections.abc import Iterator
 import httpx
 import pytest
 
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, mesh, wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, mesh, wait_until
 
 FILE = "/data/file"
 Nodes = tuple[NodeProcess, NodeProcess, NodeProcess]

@@ -6,8 +6,8 @@ import pytest
 
 from tests.support.commands.processes import SOON
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, free_port, wait_until
-from tests.support.patches import patched
+from tests.support.nodes.processes import NodeProcess, free_port, wait_until
+from tests.support.processes.patches import patched
 
 LARGE = bytes(100_001)
 

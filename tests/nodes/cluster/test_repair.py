@@ -13,8 +13,8 @@ from aeorsync.storage.store.base import Commit
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.tree.views import NodeCache
 from tests.support.commands.processes import SOON
-from tests.support.idle import await_idle
-from tests.support.nodes import (
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import (
     NodeProcess,
     Pair,
     have_same_tree,

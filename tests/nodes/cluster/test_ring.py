@@ -15,10 +15,10 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.support.clock import skewed
-from tests.support.nodes import NodeProcess, root_of, wait_until
-from tests.support.ports import free_port
-from tests.support.relay import Relay
+from tests.support.loopback.ports import free_port
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.processes import NodeProcess, root_of, wait_until
+from tests.support.timing.clock import skewed
 
 NODES = 5
 SETS = 4

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, have_same_tree, mesh, pause, wait_until
-from tests.support.patches import patched
-from tests.support.ports import free_port
+from tests.support.disks.small_disk import tmpfs
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, have_same_tree, mesh, pause, wait_until
+from tests.support.processes.patches import patched
 from tests.support.seeded import seeded_bytes
-from tests.support.small_disk import tmpfs
 
 SETTLES_SOON = patched(
     "from aeorsync.api.attention import copy_entries; copy_entries.SETTLE_S = 0.0",

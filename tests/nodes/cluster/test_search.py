@@ -14,9 +14,9 @@ from aeorsync.client.model import Change
 from aeorsync.errors import AeorError
 from tests.search import samples
 from tests.support.commands.search import find, paths
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, Pair, mesh, wait_until
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, mesh, wait_until
 
 
 def test_cluster_search_returns_only_files_that_the_caller_may_read(nodes: Pair) -> None:

@@ -9,9 +9,9 @@ import uvloop
 
 from aeorsync import AsyncClient
 from tests.support.commands.processes import seconds_until
-from tests.support.namespaces import SERVER, SERVER_LINK_LOCAL, NamespacePair
-from tests.support.nodes import NodeProcess, is_active, wait_until
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
+from tests.support.networks.namespaces import SERVER, SERVER_LINK_LOCAL, NamespacePair
+from tests.support.nodes.processes import NodeProcess, is_active, wait_until
 from tools.folders.clients import FolderProcess
 
 

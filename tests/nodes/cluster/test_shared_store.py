@@ -13,14 +13,14 @@ import psycopg
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.support.buckets import S3Server
-from tests.support.certificates import CertificateAuthority
 from tests.support.commands.processes import aeorsync, refused_start
 from tests.support.commands.shared_sites import KEYS, Site, database, site
-from tests.support.nodes import NodeFailedError, NodeProcess, have_same_tree, wait_until
-from tests.support.ports import free_port
-from tests.support.postgres import PostgresServer, running_postgres
+from tests.support.loopback.certificates import CertificateAuthority
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.processes import NodeFailedError, NodeProcess, have_same_tree, wait_until
 from tests.support.seeded import seeded_bytes
+from tests.support.storage.buckets import S3Server
+from tests.support.storage.postgres import PostgresServer, running_postgres
 
 __all__ = ["database", "site"]
 
@@ -183,7 +183,7 @@ def test_database_and_bucket_use_tls_with_certificate_verification(
 # Ceph's S3 gateway, as used in real deployments
 
 
-GATEWAY = Path(__file__).parents[3] / "tests/support/s3-gateway"
+GATEWAY = Path(__file__).parents[3] / "tests/support/programs/s3-gateway"
 HOME = Path(__file__).parents[3] / ".venv/s3-gateway"
 GATEWAY_KEYS = {"AWS_ACCESS_KEY_ID": "testkey", "AWS_SECRET_ACCESS_KEY": "testsecret12345"}
 

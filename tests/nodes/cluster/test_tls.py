@@ -11,11 +11,11 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from aeorsync.remote.trust import load_trust
-from tests.support.certificates import CertificateAuthority
 from tests.support.commands.processes import peer_token, refused_start
-from tests.support.idle import await_idle
+from tests.support.loopback.certificates import CertificateAuthority
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, have_same_tree, pair, wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, have_same_tree, pair, wait_until
 
 HERE = "127.0.0.1"
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.nodes import NodeProcess, free_port, is_active, wait_until
+from tests.support.nodes.processes import NodeProcess, free_port, is_active, wait_until
 from tests.support.seeded import seeded_bytes
 
 

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from aeorsync.core.hashing import chunk_id, content_hash
+from tests.support.cluster.cycles import random_bytes
 from tests.support.commands.processes import Run, aeorsync
-from tests.support.cycles import random_bytes
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, Pair, have_same_tree, pair, wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, have_same_tree, pair, wait_until
 from tests.support.seeded import seeded_bytes
 
 

@@ -12,8 +12,8 @@ from random import Random
 import pytest
 
 from tests.support.fake_macos import process
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.patches import FAST_KDF, patched
+from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.processes.patches import FAST_KDF, patched
 
 PASSPHRASE = "correct horse battery staple"
 

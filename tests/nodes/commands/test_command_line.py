@@ -11,11 +11,11 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import COMMAND, Run, aeorsync, told
-from tests.support.idle import await_idle
+from tests.support.loopback.ports import REFUSING_URL
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.patches import patched
-from tests.support.ports import REFUSING_URL
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.processes.patches import patched
 from tests.support.seeded import seeded_bytes
 
 

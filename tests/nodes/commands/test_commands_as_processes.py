@@ -11,11 +11,11 @@ from blake3 import blake3
 from aeorsync import Client
 from tests.support.commands.machines import Make, machine
 from tests.support.commands.processes import COMMAND, absence, aeorsync, pull_twice, put_back_late
-from tests.support.fast_kdf import quick_stretch
-from tests.support.idle import await_idle
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, Pair, pair, wait_until
-from tests.support.patches import FAST_KDF, patched
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, pair, wait_until
+from tests.support.private.fast_kdf import quick_stretch
+from tests.support.processes.patches import FAST_KDF, patched
 
 __all__ = ["machine", "quick_stretch"]
 

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.support.command_runner import commands_in_one_process, runner
+from tests.support.commands.command_runner import commands_in_one_process, runner
 from tests.support.commands.machines import SYSTEMCTL, Machine, Make, machine
 from tests.support.commands.processes import COMMAND
 from tests.support.commands.recommended import advised
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 __all__ = ["commands_in_one_process", "machine", "runner"]
 

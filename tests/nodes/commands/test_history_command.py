@@ -13,10 +13,10 @@ from aeorsync.cli.files import get, target_folder
 from aeorsync.client import Client
 from aeorsync.config.settings import Exit
 from aeorsync.errors import BadRequestError, NotFoundError
-from tests.support.clock import skewed
 from tests.support.commands.processes import Done, Run, aeorsync, told
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
+from tests.support.timing.clock import skewed
 
 DAY_S = 24 * 3600
 

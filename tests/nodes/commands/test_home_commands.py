@@ -12,9 +12,9 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.desktop.page import links
 from aeorsync.folder.ledger.ledger import Ledger
-from tests.support.command_runner import commands_in_one_process, runner
-from tests.support.desktop_page import Computer, computer_with_page
-from tests.support.nodes import NodeProcess
+from tests.support.commands.command_runner import commands_in_one_process, runner
+from tests.support.desktop.page import Computer, computer_with_page
+from tests.support.nodes.processes import NodeProcess
 
 __all__ = ["commands_in_one_process", "runner"]
 

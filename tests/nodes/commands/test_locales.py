@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.locales import locale
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
+from tests.support.processes.locales import locale
 from tools.folders.clients import FolderProcess
 from tools.folders.trees import look
 

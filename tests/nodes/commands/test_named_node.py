@@ -10,10 +10,10 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.core.auth.codes import looks_like_code
 from aeorsync.remote.address_cache import AddressCache, Route
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, have_same_tree, pause
-from tests.support.patches import FAST_KDF, patched
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, have_same_tree, pause
+from tests.support.processes.patches import FAST_KDF, patched
 from tools.folders.clients import FolderProcess
 
 AUTO = ("--tls", "auto")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 SUBFOLDERS = 260
 """More than the 256 files that macOS lets a program open."""

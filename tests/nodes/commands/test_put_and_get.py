@@ -11,8 +11,8 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import COMMAND, Run, told
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.processes import NodeProcess, wait_until
 from tests.support.seeded import seeded_bytes
 from tools.folders.trees import look
 

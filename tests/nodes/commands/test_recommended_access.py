@@ -12,11 +12,11 @@ import pytest
 from aeorsync.client.private.conversion import Conversion
 from aeorsync.config.settings import Exit
 from aeorsync.errors import UnavailableError
-from tests.support.advice import find_recommended_command
+from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.processes import COMMAND, Run, aeorsync, told
 from tests.support.commands.recommended import advice, diary, plain, there
-from tests.support.fast_kdf import quick_stretch
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private.fast_kdf import quick_stretch
 
 __all__ = ["diary", "plain", "quick_stretch", "there"]
 

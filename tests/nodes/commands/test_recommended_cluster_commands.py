@@ -11,13 +11,13 @@ import pytest
 from aeorsync.cluster.members.absence import FROM_OTHER_CLUSTER
 from aeorsync.config.settings import Exit
 from aeorsync.storage.data_folder import DataFolder, open_repository
-from tests.support.advice import find_recommended_command
+from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.processes import SOON, Run, absence, told
 from tests.support.commands.recommended import advice, make_conflict
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, Pair, have_same_tree, pair, wait_until
-from tests.support.patches import patched
-from tests.support.ports import REFUSING_URL
+from tests.support.loopback.ports import REFUSING_URL
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, have_same_tree, pair, wait_until
+from tests.support.processes.patches import patched
 
 
 @pytest.fixture

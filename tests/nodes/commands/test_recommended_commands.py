@@ -11,9 +11,9 @@ from aeorsync import Client
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import Run, absence, put_back_late, told
 from tests.support.commands.recommended import advice, diary, make_conflict, there
-from tests.support.fast_kdf import quick_stretch
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.private.fast_kdf import quick_stretch
 
 __all__ = ["diary", "quick_stretch", "there"]
 

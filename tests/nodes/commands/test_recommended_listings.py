@@ -12,8 +12,8 @@ from tests.support.commands.catalog import COMMANDS
 from tests.support.commands.listings import EXPECTED, PLAN, recommended_listings
 from tests.support.commands.processes import Run
 from tests.support.commands.recommended import make_conflict
-from tests.support.fast_kdf import quick_stretch
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.private.fast_kdf import quick_stretch
 
 __all__ = ["quick_stretch"]
 

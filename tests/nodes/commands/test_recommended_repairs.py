@@ -12,13 +12,13 @@ from aeorsync.client.private.renewal import _OLD_STORE_SUFFIX
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger import private_key
 from aeorsync.storage.data_folder import DataFolder
-from tests.support.advice import find_recommended_command
+from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.processes import Run, told
 from tests.support.commands.recommended import advice, diary, plain, refusal, there
-from tests.support.fast_kdf import quick_stretch
-from tests.support.idle import await_idle
-from tests.support.mounts import mounted
-from tests.support.nodes import NodeProcess
+from tests.support.disks.mounts import mounted
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private.fast_kdf import quick_stretch
 
 __all__ = ["diary", "plain", "quick_stretch", "there"]
 

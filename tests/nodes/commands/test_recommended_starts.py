@@ -15,13 +15,13 @@ from aeorsync import Client
 from aeorsync.config.settings import Exit
 from aeorsync.errors import CorruptError
 from aeorsync.storage.transfer.moving import StoreMove
-from tests.support.advice import find_recommended_command
+from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.machines import SYSTEMCTL, Make, machine
 from tests.support.commands.processes import COMMAND, Run, refused_start, told
 from tests.support.commands.recommended import advice, refusal
 from tests.support.commands.shared_sites import KEYS, Site, database, site
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.ports import free_port
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 __all__ = ["database", "machine", "site"]
 

@@ -11,10 +11,10 @@ from aeorsync.config.settings import Exit
 from aeorsync.errors import UnavailableError
 from tests.support.commands.processes import Run, told
 from tests.support.commands.recommended import make_conflict
-from tests.support.fast_kdf import quick_stretch
-from tests.support.idle import await_idle
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, have_same_tree, is_active, pair, pause
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, have_same_tree, is_active, pair, pause
+from tests.support.private.fast_kdf import quick_stretch
 
 __all__ = ["quick_stretch"]
 

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands.processes import COMMAND, Run
-from tests.support.ports import REFUSING_URL
-from tests.support.terminal import Terminal
+from tests.support.commands.terminal import Terminal
+from tests.support.loopback.ports import REFUSING_URL
 
 
 def test_piped_commands_run_and_the_exit_code_is_that_of_the_last_failure(run: Run) -> None:

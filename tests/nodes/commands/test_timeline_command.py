@@ -14,13 +14,13 @@ from aeorsync import BadRequestError, Client, NotFoundError
 from aeorsync.client.calls import timelines
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.config.settings import Exit
-from tests.support.clock import skewed
 from tests.support.commands.processes import Done, Run, aeorsync, told
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, have_same_tree
-from tests.support.private import OPTIONS, PrivateFolderSetup
+from tests.support.folders.synced_folders import SyncedFolder
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, have_same_tree
+from tests.support.private.folders import OPTIONS, PrivateFolderSetup
 from tests.support.seeded import seeded_bytes
-from tests.support.synced_folders import SyncedFolder
+from tests.support.timing.clock import skewed
 
 NAMES = [f"{'sub/' * (n % 2)}f{n:02d}.txt" for n in range(12)]
 _NUMBERS = itertools.count()

@@ -11,10 +11,10 @@ from textual.widgets import DataTable, RichLog, Static
 from aeorsync.cli.cluster.top_view import ClusterView, ConfirmDialog, ConflictList
 from aeorsync.config.settings import TargetNode
 from tests.support.commands.processes import COMMAND, SOON, Run
-from tests.support.idle import await_idle
+from tests.support.commands.terminal import Terminal
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, Pair
-from tests.support.terminal import Terminal
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair
 
 Play = Callable[[Pilot[None], ClusterView], Awaitable[None]]
 

@@ -9,9 +9,9 @@ from contextlib import ExitStack, closing
 import pytest
 
 from tests.support.checkout import ROOT
-from tests.support.cycles import random_bytes
-from tests.support.idle import await_idle
-from tests.support.nodes import pause, wait_until
+from tests.support.cluster.cycles import random_bytes
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import pause, wait_until
 
 PROGRAM = ROOT / "docs/examples/sync_client.py"
 EXAMPLE = runpy.run_path(str(PROGRAM))

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands.protocol_examples import Shell, examples
-from tests.support.nodes import NodeProcess, pair
+from tests.support.nodes.processes import NodeProcess, pair
 
 DOCS = Path(__file__).parents[3] / "docs"
 PAGES = [*sorted(DOCS.glob("reference/protocol/*.md")), DOCS / "guide/write-a-client.md"]

@@ -16,9 +16,9 @@ from aeorsync.config.settings import Exit
 from tests.support.commands.machines import SYSTEMCTL, Machine
 from tests.support.commands.processes import COMMAND
 from tests.support.commands.protocol_examples import NAME, Shell, examples, joined
-from tests.support.nodes import wait_until
-from tests.support.ports import free_port
-from tests.support.terminal import Terminal
+from tests.support.commands.terminal import Terminal
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.processes import wait_until
 
 README = (Path(__file__).parents[3] / "README.md").read_text()
 

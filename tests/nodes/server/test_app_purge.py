@@ -6,7 +6,7 @@ from hashlib import sha1
 from pathlib import Path
 
 from tests.support.api.apps import FILES
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 SPACES = 'xmlns="DAV:" xmlns:oc="http://owncloud.org/ns" xmlns:nc="http://nextcloud.org/ns"'
 LIVE_PHOTO = "nc:metadata-files-live-photo"

@@ -9,13 +9,13 @@ import pytest
 
 from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.storage.store.embedded import EmbeddedStore
-from tests.support import mounts
-from tests.support.backups import opened
-from tests.support.cloned_chunks import clone_file
 from tests.support.commands.processes import aeorsync
-from tests.support.nodes import NodeProcess
-from tests.support.repositories import put
+from tests.support.disks import mounts
+from tests.support.nodes.processes import NodeProcess
 from tests.support.seeded import seeded_bytes
+from tests.support.storage.backups import opened
+from tests.support.storage.cloned_chunks import clone_file
+from tests.support.storage.repositories import put
 
 MB = 1_000_000
 

@@ -11,10 +11,10 @@ from pathlib import Path
 import httpx
 
 from aeorsync.config.settings import Exit
-from tests.support.certificates import CertificateAuthority
 from tests.support.commands.processes import aeorsync, start_command
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.ports import free_port
+from tests.support.loopback.certificates import CertificateAuthority
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 PAGE = {"Sec-Fetch-Site": "same-origin"}
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.desktop import DesktopClient
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.aeordb.desktop_client import DesktopClient
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 NAMES = ("a.txt", "deep/er/b.bin", "é ü.txt", "100%.txt", "no-content")
 

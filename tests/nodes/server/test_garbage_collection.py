@@ -9,7 +9,7 @@ from random import Random
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import aeorsync
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 BODIES = [Random(seed).randbytes(30_000 + seed * 40_000) for seed in range(6)]
 

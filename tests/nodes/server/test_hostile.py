@@ -17,9 +17,9 @@ from aeorsync.core.auth.tokens import ROOT, SigningKey, mint
 from aeorsync.wire.limits import MAX_CHUNK_HASHES, MAX_CHUNKS_BODY, MIB
 from aeorsync.wire.sync import IDS_TYPE
 from tests.support.commands.processes import peer_token
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, root_of, wait_until
-from tests.support.raw_http import request_head, resident_bytes, send_raw
+from tests.support.loopback.raw_http import request_head, resident_bytes, send_raw
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, root_of, wait_until
 from tests.support.seeded import seeded_uuid
 
 CRLF = b"\r\n"

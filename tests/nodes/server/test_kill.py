@@ -16,10 +16,10 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import NotFoundError, PreconditionError
 from aeorsync.wire.blobs import CommitRequest
 from tests.api.blob_calls import FRAMES, file_entry, framed_body
-from tests.support.balancer import Balancer
 from tests.support.commands.processes import aeorsync
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, Pair, have_same_tree, pair, wait_until
+from tests.support.loopback.balancer import Balancer
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, have_same_tree, pair, wait_until
 from tests.support.seeded import seeded_bytes
 
 KILLS = 6

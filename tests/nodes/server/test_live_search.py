@@ -11,7 +11,7 @@ import pytest
 from aeorsync.client import Client
 from aeorsync.client.model import Change
 from aeorsync.errors import AeorError, BadRequestError
-from tests.support.nodes import NodeProcess, Pair, wait_until
+from tests.support.nodes.processes import NodeProcess, Pair, wait_until
 
 
 class Results:

@@ -17,12 +17,12 @@ import pytest
 from aeorsync import Client
 from aeorsync.config.settings import Exit
 from aeorsync.remote.trust import load_trust
-from tests.support.certificates import CertificateAuthority
 from tests.support.commands.processes import aeorsync
-from tests.support.forward_proxy import ForwardProxy
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, is_active, wait_until
-from tests.support.proxies import KINDS, documented_config, running_proxy
+from tests.support.loopback.certificates import CertificateAuthority
+from tests.support.loopback.forward_proxy import ForwardProxy
+from tests.support.loopback.proxies import KINDS, documented_config, running_proxy
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, is_active, wait_until
 from tests.support.seeded import seeded_bytes
 from tools.folders.clients import FolderProcess
 

@@ -13,10 +13,10 @@ import httpx
 import pytest
 
 from aeorsync.remote.trust import load_trust
-from tests.support.certificates import CertificateAuthority
 from tests.support.commands.processes import start_command
-from tests.support.nodes import NO_TLS, NodeProcess, wait_until
-from tests.support.ports import free_port
+from tests.support.loopback.certificates import CertificateAuthority
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.processes import NO_TLS, NodeProcess, wait_until
 
 ORIGIN = "https://app.example"
 

@@ -17,8 +17,8 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.storage.store.database import Database
 from tests.support.commands.processes import aeorsync, refused_start, start_command
-from tests.support.nodes import NodeProcess, is_active, service, wait_until
-from tests.support.ports import free_port
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.processes import NodeProcess, is_active, service, wait_until
 
 
 def test_the_root_key_is_printed_once_and_the_data_folder_is_private(tmp_path: Path) -> None:

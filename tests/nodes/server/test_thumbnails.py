@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
-from tests.support.nodes import NodeProcess, pair, wait_until
+from tests.support.nodes.processes import NodeProcess, pair, wait_until
 from tests.support.pictures import blank_png
 
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, have_same_tree, pair
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, have_same_tree, pair
 
 SUITES = {"basic": 16, "copymove": 13, "props": 30, "locks": 41, "http": 4}
 

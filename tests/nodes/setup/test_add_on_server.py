@@ -13,10 +13,10 @@ import pytest
 from aeorsync.config.settings import Exit
 from tests.support.commands.machines import SYSTEMCTL, Machine, Make, machine
 from tests.support.commands.processes import COMMAND
+from tests.support.commands.terminal import Terminal
+from tests.support.disks.mounts import disk, run
 from tests.support.messages import assert_mentions
-from tests.support.mounts import disk, run
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.terminal import Terminal
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 __all__ = ["machine"]
 

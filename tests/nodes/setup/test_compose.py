@@ -11,9 +11,9 @@ from typing import Any
 
 import yaml
 
-from tests.support.backups import back_up, read_files, write_files
-from tests.support.nodes import NodeProcess, is_active, root_of, wait_until
-from tests.support.ports import free_port
+from tests.support.loopback.ports import free_port
+from tests.support.nodes.processes import NodeProcess, is_active, root_of, wait_until
+from tests.support.storage.backups import back_up, read_files, write_files
 
 ROOT = Path(__file__).parents[3]
 SERVICES: dict[str, Any] = yaml.safe_load((ROOT / "compose.yaml").read_text())["services"]

@@ -21,12 +21,12 @@ from tests.support.commands.machines import (
     nas,
 )
 from tests.support.commands.processes import COMMAND
-from tests.support.idle import await_idle
+from tests.support.commands.terminal import Terminal
+from tests.support.loopback.ports import free_port
 from tests.support.messages import assert_mentions
-from tests.support.namespaces import NamespacePair
-from tests.support.nodes import NodeProcess, is_active, wait_until
-from tests.support.ports import free_port
-from tests.support.terminal import Terminal
+from tests.support.networks.namespaces import NamespacePair
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, is_active, wait_until
 
 __all__ = ["machine", "nas"]
 

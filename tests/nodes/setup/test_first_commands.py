@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.support.advice import find_recommended_command
+from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.processes import Run, told
-from tests.support.nodes import NodeProcess
-from tests.support.ports import REFUSING_URL
+from tests.support.loopback.ports import REFUSING_URL
+from tests.support.nodes.processes import NodeProcess
 
 NO_LOGIN = {"AEORSYNC_URL": "", "AEORSYNC_KEY": ""}
 

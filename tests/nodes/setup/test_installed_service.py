@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.support.certificates import CertificateAuthority
 from tests.support.commands.machines import (
     CRONTAB,
     SYSTEMCTL,
@@ -19,9 +18,10 @@ from tests.support.commands.machines import (
     nas,
 )
 from tests.support.commands.processes import COMMAND
-from tests.support.forward_proxy import ForwardProxy
+from tests.support.loopback.certificates import CertificateAuthority
+from tests.support.loopback.forward_proxy import ForwardProxy
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes.processes import NodeProcess, wait_until
 
 __all__ = ["machine", "nas"]
 

@@ -10,10 +10,10 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import SOON
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeFailedError, NodeProcess, wait_until
-from tests.support.patches import patched
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeFailedError, NodeProcess, wait_until
+from tests.support.processes.patches import patched
 
 
 class JoinResponseDropper(Relay):

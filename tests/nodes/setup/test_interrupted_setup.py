@@ -11,11 +11,11 @@ from aeorsync.config.settings import Exit
 from aeorsync.storage.data_folder import DataFolder
 from tests.support.commands.machines import SYSTEMCTL, Machine, Make, machine
 from tests.support.commands.processes import COMMAND
+from tests.support.commands.terminal import Terminal
+from tests.support.loopback.ports import free_port
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.patches import patched
-from tests.support.ports import free_port
-from tests.support.terminal import Terminal
+from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.processes.patches import patched
 
 __all__ = ["machine"]
 

@@ -16,10 +16,12 @@ import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.support.aeordb import AeorDB, serving
+from tests.support.aeordb.fake_node import AeorDB, serving
 from tests.support.commands.processes import SOON, start_command
-from tests.support.idle import await_idle
-from tests.support.nodes import (
+from tests.support.loopback.ports import free_port
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import (
     NodeFailedError,
     NodeProcess,
     have_same_tree,
@@ -28,8 +30,6 @@ from tests.support.nodes import (
     root_of,
     wait_until,
 )
-from tests.support.ports import free_port
-from tests.support.relay import Relay
 
 
 @pytest.fixture

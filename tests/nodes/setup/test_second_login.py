@@ -5,9 +5,9 @@ from collections.abc import Iterator
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.support.command_runner import commands_in_one_process, runner
+from tests.support.commands.command_runner import commands_in_one_process, runner
 from tests.support.commands.machines import Machine, Make, machine
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 __all__ = ["commands_in_one_process", "machine", "runner"]
 

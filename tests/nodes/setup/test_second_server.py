@@ -16,11 +16,11 @@ import pytest
 from aeorsync.config.settings import Exit
 from tests.support.commands.machines import SYSTEMCTL, Machine, Make, invited, machine
 from tests.support.commands.processes import COMMAND
+from tests.support.commands.terminal import Terminal
+from tests.support.loopback.ports import free_port
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, is_active, wait_until
-from tests.support.ports import free_port
+from tests.support.nodes.processes import NodeProcess, is_active, wait_until
 from tests.support.seeded import seeded_bytes
-from tests.support.terminal import Terminal
 
 __all__ = ["machine"]
 DATA = ".local/share/aeorsync"

@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.settings import SETTINGS
-from tests.support import systemd_sandbox
-from tests.support.buckets import S3Server
-from tests.support.certificates import CertificateAuthority
-from tests.support.name_server import NameServer
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.ports import REFUSING_URL, free_port
-from tests.support.postgres import running_postgres
+from tests.support.loopback.certificates import CertificateAuthority
+from tests.support.loopback.name_server import NameServer
+from tests.support.loopback.ports import REFUSING_URL, free_port
+from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.processes import systemd_sandbox
+from tests.support.storage.buckets import S3Server
+from tests.support.storage.postgres import running_postgres
 
 UNITS = Path(__file__).parents[3] / "systemd"
 NODE, FOLDERS = UNITS / "aeorsync.service", UNITS / "aeorsync-sync.service"
@@ -44,7 +44,13 @@ class Service(NodeProcess):
 
 def under(unit: Path, state: Path, program: tuple[str, ...] = Service.program) -> list[str]:
     """Return the prefix that runs an aeorsync command under the restrictions of a unit."""
-    rules = [sys.executable, "-m", "tests.support.systemd_sandbox", str(unit), str(state)]
+    rules = [
+        sys.executable,
+        "-m",
+        "tests.support.processes.systemd_sandbox",
+        str(unit),
+        str(state),
+    ]
     return ["unshare", "--mount", *rules, sys.executable, *program]
 
 

@@ -9,10 +9,10 @@ import pytest
 from aeorsync.config.settings import Exit
 from tests.support.commands.machines import SYSTEMCTL, Machine, Make, machine
 from tests.support.commands.processes import COMMAND
+from tests.support.commands.terminal import Terminal
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess
-from tests.support.patches import patched
-from tests.support.terminal import Terminal
+from tests.support.nodes.processes import NodeProcess
+from tests.support.processes.patches import patched
 
 __all__ = ["machine"]
 

@@ -9,11 +9,11 @@ from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.folder.lending.switch import request_lending
 from aeorsync.service.failures import NODE_CHANGED_MESSAGE
-from tests.support.idle import await_idle
+from tests.support.loopback.relay import Relay
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, have_same_tree, pause, wait_until
-from tests.support.patches import FAST_KDF, patched
-from tests.support.relay import Relay
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, have_same_tree, pause, wait_until
+from tests.support.processes.patches import FAST_KDF, patched
 from tools.folders.clients import FolderProcess
 
 AUTO = ("--tls", "auto")

@@ -11,8 +11,8 @@ import pytest
 
 from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.config.settings import Exit
-from tests.support.command_runner import commands_in_one_process, runner
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.commands.command_runner import commands_in_one_process, runner
+from tests.support.nodes.processes import NodeProcess, wait_until
 from tools.folders.clients import FolderProcess
 
 __all__ = ["commands_in_one_process", "runner"]

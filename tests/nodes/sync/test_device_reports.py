@@ -11,9 +11,9 @@ from aeorsync import __version__
 from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.registry import FolderRegistry
 from tests.support.commands.processes import hidden_pair
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, Pair, wait_until
-from tests.support.patches import FAST_KDF, patched
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, wait_until
+from tests.support.processes.patches import FAST_KDF, patched
 from tools.folders.clients import FolderProcess
 
 

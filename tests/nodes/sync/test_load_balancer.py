@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.balancer import Balancer
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, Pair, pair, wait_until
+from tests.support.loopback.balancer import Balancer
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, Pair, pair, wait_until
 from tests.support.seeded import seeded_bytes
 from tools.folders.clients import FolderProcess
 

@@ -12,10 +12,10 @@ from aeorsync import Client
 from aeorsync.config.settings import Exit
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.moves import synced_path
-from tests.support.command_runner import commands_in_one_process, runner
+from tests.support.commands.command_runner import commands_in_one_process, runner
 from tests.support.commands.machines import Machine
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.synced_folders import SyncedFolder
+from tests.support.folders.synced_folders import SyncedFolder
+from tests.support.nodes.processes import NodeProcess, wait_until
 from tools.folders.clients import FolderProcess
 
 __all__ = ["commands_in_one_process", "runner"]

@@ -6,10 +6,10 @@ import shutil
 import time
 from pathlib import Path
 
-from tests.support.advice import find_recommended_command
-from tests.support.idle import await_idle
-from tests.support.mounts import mounted
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.commands.advice import find_recommended_command
+from tests.support.disks.mounts import mounted
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
 from tools.folders.clients import FolderProcess
 
 

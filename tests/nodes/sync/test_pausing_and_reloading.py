@@ -22,9 +22,9 @@ from aeorsync.folder.ledger.registry import FolderState
 from aeorsync.service.folder_list import list_folders, user_pauses
 from aeorsync.service.folder_status import ClientState, FolderStatus
 from aeorsync.service.free_space import free_space
-from tests.support.fast_kdf import derive_keys
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.patches import FAST_KDF, patched
+from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.private.fast_kdf import derive_keys
+from tests.support.processes.patches import FAST_KDF, patched
 from tools.folders.clients import FolderProcess
 
 

@@ -6,9 +6,9 @@ import sys
 from aeorsync.config.settings import Exit
 from aeorsync.runtime import private_marker
 from tests.support.commands.private_folders import NAME, TEXT, home, is_on_the_node
-from tests.support.idle import await_idle
 from tests.support.messages import assert_mentions
-from tests.support.nodes import wait_until
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import wait_until
 
 
 def has_event(folder, text):

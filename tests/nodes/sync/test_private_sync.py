@@ -15,15 +15,15 @@ from pathlib import Path
 from aeorsync import Client
 from aeorsync.core.private.slots import Kdf
 from aeorsync.folder.ledger.private_key import FILE
-from tests.support import second_reader
 from tests.support.commands.private_folders import NAME, TEXT, home, is_on_the_node
 from tests.support.commands.processes import COMMAND, aeorsync
-from tests.support.fast_kdf import derive_keys
-from tests.support.idle import await_idle
+from tests.support.commands.terminal import Terminal
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess
-from tests.support.patches import FAST_KDF, patched
-from tests.support.terminal import Terminal
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private import second_reader
+from tests.support.private.fast_kdf import derive_keys
+from tests.support.processes.patches import FAST_KDF, patched
 from tools.folders.trees import look
 
 

@@ -4,8 +4,8 @@ from contextlib import aclosing
 from pathlib import Path
 
 from aeorsync.client.folder_client import FolderClient
-from tests.support.nodes import NodeProcess
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.processes import NodeProcess
 from tools.folders.clients import FolderProcess
 
 

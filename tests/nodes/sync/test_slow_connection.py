@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.relay import Relay
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
 from tests.support.seeded import seeded_bytes
 from tools.folders.clients import FolderProcess
 

@@ -15,14 +15,14 @@ import pytest
 
 from aeorsync.cli.sync import screen
 from aeorsync.config.settings import Exit
-from tests.support.command_runner import commands_in_one_process, runner
+from tests.support.commands.command_runner import commands_in_one_process, runner
 from tests.support.commands.processes import Run, aeorsync
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.ports import free_port
-from tests.support.relay import Relay
+from tests.support.disks.small_disk import fill_disk, tmpfs
+from tests.support.loopback.ports import free_port
+from tests.support.loopback.relay import Relay
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, wait_until
 from tests.support.seeded import seeded_bytes
-from tests.support.small_disk import fill_disk, tmpfs
 from tools.folders.clients import FolderProcess
 from tools.folders.trees import look
 

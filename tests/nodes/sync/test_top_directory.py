@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.command_runner import commands_in_one_process, runner
+from tests.support.commands.command_runner import commands_in_one_process, runner
 from tests.support.commands.machines import Machine, Make, machine
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 __all__ = ["commands_in_one_process", "machine", "runner"]
 

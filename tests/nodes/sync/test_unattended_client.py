@@ -32,10 +32,10 @@ from aeorsync.service.folder_group import run_until_first_done
 from aeorsync.service.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.service.status_writer import StatusWriter
 from aeorsync.service.watcher import Watcher
+from tests.support.disks.small_disk import tmpfs
+from tests.support.loopback.relay import Relay
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, wait_until
-from tests.support.relay import Relay
-from tests.support.small_disk import tmpfs
+from tests.support.nodes.processes import NodeProcess, wait_until
 from tools.folders.clients import FolderProcess
 
 

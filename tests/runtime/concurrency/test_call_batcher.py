@@ -11,7 +11,7 @@ import pytest
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency import call_batcher, threads
 from aeorsync.runtime.concurrency.call_batcher import CallBatcher
-from tests.support.loops import until
+from tests.support.timing.loops import until
 
 
 @pytest.fixture

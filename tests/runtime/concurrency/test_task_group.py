@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.concurrency.task_group import prefetch, task_group
-from tests.support.loops import run
+from tests.support.timing.loops import run
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

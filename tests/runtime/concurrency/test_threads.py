@@ -14,7 +14,7 @@ import pytest
 
 from aeorsync.runtime.concurrency import threads
 from aeorsync.runtime.concurrency.threads import MAX_WORKING, ElasticThreadPool, waiting_for_remote
-from tests.support.nodes import wait_until
+from tests.support.nodes.processes import wait_until
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from aeorsync.runtime.concurrency.throttle import BURST_S, Throttle, TokenBucket
-from tests.support.loops import in_background, now
+from tests.support.timing.loops import in_background, now
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

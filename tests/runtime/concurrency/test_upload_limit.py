@@ -6,8 +6,8 @@ from itertools import pairwise
 import pytest
 
 from aeorsync.runtime.concurrency.upload_limit import UploadLimit
-from tests.support.loops import in_background, now
 from tests.support.seeded import seeded_bytes
+from tests.support.timing.loops import in_background, now
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 

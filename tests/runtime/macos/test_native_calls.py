@@ -29,7 +29,7 @@ from aeorsync.runtime.system.macos.native import (
     renames,
 )
 from tests.support.fake_macos.library import BOOT_ID, MODIFIED, RENAMED, FakeLibrary, failing_with
-from tests.support.folders import texts
+from tests.support.folders.local import texts
 
 FEATURES = [
     *(module.FEATURE for module in (access_lists, attributes, fsevents, mounts, renames)),

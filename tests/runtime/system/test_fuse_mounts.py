@@ -19,13 +19,13 @@ from aeorsync.runtime.system.interface.fuse import ROOT_NODE, Mounted, MountErro
 from aeorsync.runtime.system.linux import fuse as linux_fuse
 from aeorsync.runtime.system.linux import fusermount
 from aeorsync.runtime.system.linux.mounts import find_mounts_below
-from tests.support import mounts
-from tests.support.loops import in_background, until
-from tests.support.memory_file_system import MemoryFileSystem
+from tests.support.disks import mounts
+from tests.support.disks.memory_file_system import MemoryFileSystem
+from tests.support.timing.loops import in_background, until
 
 ROOT = Path(__file__).parents[3]
 PYTHON_NAME = Path(sys.executable).resolve().name
-SERVER = [sys.executable, "-m", "tests.support.memory_file_system"]
+SERVER = [sys.executable, "-m", "tests.support.disks.memory_file_system"]
 PRELUDE = """
 import ctypes, errno, mmap, os, signal, stat, sys, time
 from pathlib import Path
@@ -375,7 +375,7 @@ import asyncio, errno, os, subprocess, sys, uvloop
 from pathlib import Path
 from aeorsync.runtime.system import fuse
 from aeorsync.runtime.system.linux import fuse_messages
-from tests.support.memory_file_system import MemoryFileSystem
+from tests.support.disks.memory_file_system import MemoryFileSystem
 
 async def main():
     place = Path("/dev/own/a \\n,b")

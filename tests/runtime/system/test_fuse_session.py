@@ -19,8 +19,8 @@ from aeorsync.runtime.system.interface.fuse import ROOT_NODE, MountError
 from aeorsync.runtime.system.linux import fusermount
 from aeorsync.runtime.system.linux.fuse_messages import Opcode
 from aeorsync.runtime.system.linux.fuse_session import REQUESTS_PER_TURN, Session
-from tests.support.loops import in_background, until
-from tests.support.memory_file_system import MemoryFileSystem
+from tests.support.disks.memory_file_system import MemoryFileSystem
+from tests.support.timing.loops import in_background, until
 
 UNANSWERED = (Opcode.FORGET, Opcode.BATCH_FORGET, Opcode.INTERRUPT)
 

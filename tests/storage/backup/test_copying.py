@@ -24,11 +24,11 @@ from aeorsync.storage.backup.reader import FolderReader
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.signing_key import approve_key, load_or_create_key
 from tests.storage.stores import flip_bit, full_disk, pack_files
-from tests.support.backups import back_up, collect, opened, read_files, write_files
-from tests.support.clock import FakeClock
-from tests.support.maintenance import purge, run_purge_worker
-from tests.support.repositories import put
-from tests.support.small_disk import fill_disk, tmpfs
+from tests.support.disks.small_disk import fill_disk, tmpfs
+from tests.support.storage.backups import back_up, collect, opened, read_files, write_files
+from tests.support.storage.maintenance import purge, run_purge_worker
+from tests.support.storage.repositories import put
+from tests.support.timing.clock import FakeClock
 
 OLD = {"/old": Random(1).randbytes(50_000)}
 NEW = {"/new": Random(2).randbytes(500)}

@@ -35,9 +35,16 @@ from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.packs import BorrowedPacks
 from aeorsync.storage.tree.snapshot_records import Snapshot
 from tests.storage.stores import flip_bit, pack_files
-from tests.support.backups import back_up, collect, opened, read_files, write_conflict, write_files
-from tests.support.cycles import remove
-from tests.support.repositories import get
+from tests.support.cluster.cycles import remove
+from tests.support.storage.backups import (
+    back_up,
+    collect,
+    opened,
+    read_files,
+    write_conflict,
+    write_files,
+)
+from tests.support.storage.repositories import get
 
 OLD = {f"/note-{number:03}": Random(number).randbytes(200) for number in range(150)}
 NEW = {"/new": Random(-1000).randbytes(500)}

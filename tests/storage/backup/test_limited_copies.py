@@ -11,16 +11,16 @@ from aeorsync.errors import StartupError
 from aeorsync.storage.backup.copying import copy_folder
 from aeorsync.storage.backup.destination import ORIGIN, open_backup
 from tests.storage.stores import flip_bit, pack_files
-from tests.support.backups import (
+from tests.support.cluster.cycles import remove
+from tests.support.storage.backups import (
     back_up,
     leave_to_other_nodes,
     opened,
     read_files,
     write_files,
 )
-from tests.support.clock import FakeClock
-from tests.support.cycles import remove
-from tests.support.maintenance import purge, run_purge_worker
+from tests.support.storage.maintenance import purge, run_purge_worker
+from tests.support.timing.clock import FakeClock
 
 FILMS = {"/films/short": b"a short film", "/films/long": Random(1).randbytes(12_000_000)}
 NOTES = {"/note": b"stored on every node"}

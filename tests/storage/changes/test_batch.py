@@ -24,7 +24,7 @@ from aeorsync.storage.changes.operations import FileState, SymlinkState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict_versions, make_conflict, text, texts, winner
-from tests.support.repositories import (
+from tests.support.storage.repositories import (
     commit_operation,
     entry_at,
     exchange,

@@ -14,8 +14,7 @@ from aeorsync.storage.changes.resolve import discard_version, resolve
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict_versions, make_conflict, texts, winner
-from tests.support.clock import FakeClock
-from tests.support.repositories import (
+from tests.support.storage.repositories import (
     commit_operation,
     exchange,
     get,
@@ -23,6 +22,7 @@ from tests.support.repositories import (
     pull,
     put,
 )
+from tests.support.timing.clock import FakeClock
 
 
 def delete(node: Repository, version: Version, who: int = 0) -> Done:

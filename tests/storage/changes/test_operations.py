@@ -28,8 +28,7 @@ from aeorsync.storage.changes.resolve import keep_both, resolve
 from aeorsync.storage.commit import draft
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflict_versions, conflicts, make_conflict, texts, winner
-from tests.support.clock import FakeClock
-from tests.support.repositories import (
+from tests.support.storage.repositories import (
     commit_operation,
     entry_at,
     exchange,
@@ -39,6 +38,7 @@ from tests.support.repositories import (
     put,
     put_many,
 )
+from tests.support.timing.clock import FakeClock
 
 
 def write_symlink(node: Repository, path: str, target: str) -> None:

@@ -25,9 +25,8 @@ from tests.storage.shortcuts import (
     texts,
     winner,
 )
-from tests.support.clock import FakeClock
-from tests.support.cycles import remove
-from tests.support.repositories import (
+from tests.support.cluster.cycles import remove
+from tests.support.storage.repositories import (
     commit_operation,
     exchange,
     files,
@@ -36,6 +35,7 @@ from tests.support.repositories import (
     put,
     put_many,
 )
+from tests.support.timing.clock import FakeClock
 
 # Picking
 

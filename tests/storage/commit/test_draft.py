@@ -14,8 +14,8 @@ from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.restore import restore_path
 from tests.storage.shortcuts import conflicts
-from tests.support.cycles import remove
-from tests.support.repositories import commit_operation, exchange, put, put_many
+from tests.support.cluster.cycles import remove
+from tests.support.storage.repositories import commit_operation, exchange, put, put_many
 
 
 def test_large_rename_sorts_its_keys_once(

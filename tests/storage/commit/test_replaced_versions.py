@@ -25,9 +25,8 @@ from aeorsync.storage.records.policies import POLICIES
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.sync import pack
 from tests.storage.shortcuts import lose_record, text
-from tests.support.clock import FakeClock
-from tests.support.memory_store import MemoryStore
-from tests.support.repositories import (
+from tests.support.storage.memory_store import MemoryStore
+from tests.support.storage.repositories import (
     commit_operation,
     exchange,
     files,
@@ -37,6 +36,7 @@ from tests.support.repositories import (
     put,
     put_many,
 )
+from tests.support.timing.clock import FakeClock
 
 
 def past_contents(node: Repository, path: str = "/f") -> dict[bytes, str]:

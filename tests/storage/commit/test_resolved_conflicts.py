@@ -25,9 +25,16 @@ from aeorsync.storage.commit.resolved_conflicts import (
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import conflicts, make_conflict, text
-from tests.support.clock import FakeClock
-from tests.support.no_history import keep_no_versions
-from tests.support.repositories import commit_operation, entry_at, exchange, files, get, put
+from tests.support.storage.no_history import keep_no_versions
+from tests.support.storage.repositories import (
+    commit_operation,
+    entry_at,
+    exchange,
+    files,
+    get,
+    put,
+)
+from tests.support.timing.clock import FakeClock
 
 
 def discarded_texts(node: Repository, path: str = "/f") -> list[bytes]:

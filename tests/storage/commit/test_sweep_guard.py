@@ -10,9 +10,9 @@ from aeorsync.storage.changes.operations import FileState, copy, put_file
 from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import winner
-from tests.support.clock import FakeClock
-from tests.support.fake_placement import FakePlacement
-from tests.support.repositories import commit_operation, get, memory_repository, put
+from tests.support.cluster.fake_placement import FakePlacement
+from tests.support.storage.repositories import commit_operation, get, memory_repository, put
+from tests.support.timing.clock import FakeClock
 
 
 @pytest.fixture(autouse=True)

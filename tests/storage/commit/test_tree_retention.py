@@ -20,8 +20,8 @@ from aeorsync.storage.snapshots import restore, snapshots
 from aeorsync.storage.snapshots.revisions import PastRevision
 from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, retained_roots
 from tests.storage.shortcuts import commit_alone, snapshot, stored_chunk_ids, tree_nodes
-from tests.support.no_history import keep_no_versions
-from tests.support.repositories import files, get, open_repository, pull, put, put_many
+from tests.support.storage.no_history import keep_no_versions
+from tests.support.storage.repositories import files, get, open_repository, pull, put, put_many
 
 FULL = UnavailableError("the disk refused a write")
 

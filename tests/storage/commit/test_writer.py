@@ -24,7 +24,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.revisions import PastRevision
-from tests.support.repositories import (
+from tests.support.storage.repositories import (
     commit_operation,
     entry_at,
     files,

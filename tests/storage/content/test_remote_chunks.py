@@ -8,9 +8,9 @@ from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import LOST_CHUNKS, StoredChunk
 from tests.storage.shortcuts import stored_chunk_ids
-from tests.support.cycles import random_bytes
-from tests.support.fake_placement import FakePlacement
-from tests.support.repositories import memory_repository, put
+from tests.support.cluster.cycles import random_bytes
+from tests.support.cluster.fake_placement import FakePlacement
+from tests.support.storage.repositories import memory_repository, put
 
 
 def test_read_reports_the_chunks_it_needs_and_borrowed_ones_are_not_stored(

@@ -42,10 +42,9 @@ from tests.storage.shortcuts import (
     winner,
 )
 from tests.storage.stores import lose_chunks
-from tests.support.clock import AdjustableClock, FakeClock
-from tests.support.cycles import put_large, random_bytes, remove
-from tests.support.no_history import keep_no_versions
-from tests.support.repositories import (
+from tests.support.cluster.cycles import put_large, random_bytes, remove
+from tests.support.storage.no_history import keep_no_versions
+from tests.support.storage.repositories import (
     commit_operation,
     entry_at,
     files,
@@ -57,6 +56,7 @@ from tests.support.repositories import (
     put_many,
     take_snapshot,
 )
+from tests.support.timing.clock import AdjustableClock, FakeClock
 
 OLD, NEW, GARBAGE = b"old" * 100, b"new" * 100, b"garbage" * 9
 

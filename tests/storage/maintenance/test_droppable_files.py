@@ -9,9 +9,9 @@ from aeorsync.storage.maintenance.droppable_files import DroppableFiles, file_di
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import EVICTION_PERMIT
 from tests.storage.shortcuts import conflict_versions, stored_chunk_ids
-from tests.support.clock import FakeClock
-from tests.support.fake_placement import FakePlacement
-from tests.support.repositories import commit_operation, get, put
+from tests.support.cluster.fake_placement import FakePlacement
+from tests.support.storage.repositories import commit_operation, get, put
+from tests.support.timing.clock import FakeClock
 
 AWAY = "/away/film"
 

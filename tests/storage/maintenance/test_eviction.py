@@ -16,10 +16,10 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.restore import restore_version
 from aeorsync.storage.snapshots.restore_to_time import restore_to_time
 from tests.storage.shortcuts import commit_alone, stored_chunk_ids, winner
-from tests.support.clock import FakeClock
-from tests.support.maintenance import SIZE, FakeDisk
-from tests.support.no_history import keep_no_versions
-from tests.support.repositories import commit_operation, put
+from tests.support.storage.maintenance import SIZE, FakeDisk
+from tests.support.storage.no_history import keep_no_versions
+from tests.support.storage.repositories import commit_operation, put
+from tests.support.timing.clock import FakeClock
 
 PATHS = [f"/photos/{number}" for number in range(6)]
 MINUTE_MS = 60_000

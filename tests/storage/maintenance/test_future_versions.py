@@ -4,8 +4,8 @@ import pytest
 
 from aeorsync.core.hlc import EARLIEST_MS
 from aeorsync.storage.maintenance.future_versions import may_have_future_versions
-from tests.support.clock import FakeClock
-from tests.support.repositories import memory_repository, put
+from tests.support.storage.repositories import memory_repository, put
+from tests.support.timing.clock import FakeClock
 
 DAY_MS = 86_400_000
 

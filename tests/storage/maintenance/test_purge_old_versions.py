@@ -15,16 +15,16 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.purge import preview_purge
 from aeorsync.storage.tree.snapshot_records import PURGES, path_in_purge
 from tests.storage.shortcuts import snapshot
-from tests.support.clock import FakeClock
-from tests.support.cycles import random_bytes, remove
-from tests.support.maintenance import (
+from tests.support.cluster.cycles import random_bytes, remove
+from tests.support.storage.maintenance import (
     end_reasons,
     remaining_purge_work,
     run_purge_worker,
     snapshot_files,
     sync_with_snapshot_trees,
 )
-from tests.support.repositories import exchange, files, memory_repository, put
+from tests.support.storage.repositories import exchange, files, memory_repository, put
+from tests.support.timing.clock import FakeClock
 
 OLD, DELETED, CURRENT = (random_bytes(5000, seed) for seed in range(3))
 

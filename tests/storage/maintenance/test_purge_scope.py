@@ -16,15 +16,15 @@ from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
 from aeorsync.storage.tree.snapshot_records import HISTORY_PREFIXES
 from tests.storage.shortcuts import snapshot
-from tests.support.clock import FakeClock
-from tests.support.cycles import remove
-from tests.support.maintenance import (
+from tests.support.cluster.cycles import remove
+from tests.support.storage.maintenance import (
     end_reasons,
     purge,
     run_purge_worker,
     snapshot_files,
 )
-from tests.support.repositories import get, memory_repository, put
+from tests.support.storage.repositories import get, memory_repository, put
+from tests.support.timing.clock import FakeClock
 
 OWN, SHARED = "/d/own/x", "/d/shared"
 FILTER = Filter.parse(None, ["/d/own/**"])

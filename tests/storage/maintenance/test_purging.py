@@ -29,9 +29,8 @@ from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
 from aeorsync.storage.tree.snapshot_records import PURGES
 from tests.storage.shortcuts import commit_alone, snapshot, stored_chunk_ids, tree_nodes
-from tests.support.clock import FakeClock
-from tests.support.cycles import random_bytes, remove
-from tests.support.maintenance import (
+from tests.support.cluster.cycles import random_bytes, remove
+from tests.support.storage.maintenance import (
     PATH,
     end_reasons,
     purge,
@@ -40,7 +39,7 @@ from tests.support.maintenance import (
     snapshot_files,
     sync_with_snapshot_trees,
 )
-from tests.support.repositories import (
+from tests.support.storage.repositories import (
     commit_operation,
     entry_at,
     exchange,
@@ -52,6 +51,7 @@ from tests.support.repositories import (
     put,
     put_many,
 )
+from tests.support.timing.clock import FakeClock
 
 SECRET, OLDER = random_bytes(5000, 1), random_bytes(5000, 2)
 

@@ -11,9 +11,9 @@ from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import snapshot, stored_chunk_ids
-from tests.support.clock import FakeClock
-from tests.support.maintenance import SIZE, FakeDisk
-from tests.support.repositories import get, put
+from tests.support.storage.maintenance import SIZE, FakeDisk
+from tests.support.storage.repositories import get, put
+from tests.support.timing.clock import FakeClock
 
 TEXTS = [Random(n).randbytes(SIZE) for n in range(6)]
 

@@ -19,10 +19,10 @@ from aeorsync.storage.maintenance.verify import VerificationResult, verify
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import make_conflict, put_with_manifest, winner
 from tests.storage.stores import flip_bit
-from tests.support.clock import FakeClock
-from tests.support.cycles import random_bytes, remove
-from tests.support.no_history import keep_no_versions
-from tests.support.repositories import get, open_repository, put, put_many, take_snapshot
+from tests.support.cluster.cycles import random_bytes, remove
+from tests.support.storage.no_history import keep_no_versions
+from tests.support.storage.repositories import get, open_repository, put, put_many, take_snapshot
+from tests.support.timing.clock import FakeClock
 
 BIG, SEVEN = random_bytes(800_000), b"7 " * 100
 

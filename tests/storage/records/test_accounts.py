@@ -20,9 +20,9 @@ from aeorsync.storage.records.login_sessions import SESSION_SCHEMA
 from aeorsync.storage.records.users import USER_SCHEMA
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import put_record
-from tests.support.clock import FakeClock
-from tests.support.repositories import exchange
 from tests.support.seeded import seeded_uuid
+from tests.support.storage.repositories import exchange
+from tests.support.timing.clock import FakeClock
 
 READ = (KeyRule("/docs/**", "-r--l---"),)
 

@@ -8,7 +8,7 @@ from aeorsync.core.paths import parse
 from aeorsync.storage.changes import moves
 from aeorsync.storage.records import bound_rules
 from aeorsync.storage.repository import Repository
-from tests.support.repositories import commit_operation, exchange, files, put
+from tests.support.storage.repositories import commit_operation, exchange, files, put
 
 
 def rename(node: Repository, path: str, to: str) -> None:

@@ -24,7 +24,7 @@ from aeorsync.storage.records.dav_reads import (
     SeenVersion,
 )
 from aeorsync.storage.repository import Repository
-from tests.support.repositories import open_repository
+from tests.support.storage.repositories import open_repository
 
 OWNER = b"k" * 16
 

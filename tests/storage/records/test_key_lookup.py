@@ -10,7 +10,7 @@ from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.storage.records import key_lookup
 from aeorsync.storage.records.accounts import new_root_key
 from aeorsync.storage.records.key_lookup import KeyLookup
-from tests.support.devices import new_grant
+from tests.support.api.devices import new_grant
 
 LENGTH = 200
 

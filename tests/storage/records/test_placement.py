@@ -4,8 +4,8 @@ import pytest
 
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.records.policies import Policies
-from tests.support.memory_store import MemoryStore
-from tests.support.repositories import memory_repository
+from tests.support.storage.memory_store import MemoryStore
+from tests.support.storage.repositories import memory_repository
 
 
 def test_owed_content_is_shared_between_processes_and_no_later_mark_is_lost(

@@ -12,7 +12,7 @@ from aeorsync.storage.records import policies as module
 from aeorsync.storage.records.policies import POLICIES, Policies
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import lose_record, put_record
-from tests.support.repositories import exchange, open_repository, put
+from tests.support.storage.repositories import exchange, open_repository, put
 
 A = TreePath("/a")
 

@@ -12,7 +12,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import StoredChunk
 from tests.storage.stores import chunk
-from tests.support.postgres import PostgresServer
+from tests.support.storage.postgres import PostgresServer
 
 LARGE = chunk(bytes(range(256)) * 4200)
 """Too large for the database: it goes into a pack."""

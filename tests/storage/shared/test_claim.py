@@ -24,8 +24,8 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.movable import MOVING_FROM
 from tests.storage.shared.backends import LARGE, SharedBackend
 from tests.storage.stores import chunk, has_all_chunks, put_durable_chunks
-from tests.support.clock import FakeClock
-from tests.support.ports import REFUSING_URL
+from tests.support.loopback.ports import REFUSING_URL
+from tests.support.timing.clock import FakeClock
 
 FRESH = chunk(LARGE.data[::-1])
 

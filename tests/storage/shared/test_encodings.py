@@ -18,8 +18,8 @@ from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.transfer.moving import StoreMove
 from tests.storage.shared.backends import SharedBackend
 from tests.storage.stores import lose_chunks
-from tests.support.postgres import PostgresServer
-from tests.support.repositories import files, open_repository, put
+from tests.support.storage.postgres import PostgresServer
+from tests.support.storage.repositories import files, open_repository, put
 
 WALL = SystemClock()
 

@@ -17,8 +17,8 @@ from aeorsync.storage.shared.store import SharedStore
 from aeorsync.storage.store.base import Change, StoredChunk
 from tests.storage.shared.backends import SharedBackend, make_chunks
 from tests.storage.stores import chunk, commit_next_head, commit_once, ids
-from tests.support.clock import FakeClock
 from tests.support.messages import assert_mentions
+from tests.support.timing.clock import FakeClock
 
 pytestmark = pytest.mark.usefixtures("small_packs")
 SMALL = chunk(b"small")

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, Mock, patch
 
 from aeorsync.errors import UnavailableError
 from aeorsync.server.leader_election import LeaderElection
-from tests.support.loops import until
+from tests.support.timing.loops import until
 
 
 async def test_process_restarts_if_taking_over_leadership_fails() -> None:

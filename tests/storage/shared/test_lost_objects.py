@@ -16,9 +16,9 @@ from aeorsync.storage.maintenance.scrub import scrub
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared.opening import open_store
 from tests.storage.shared.backends import SharedBackend
-from tests.support.buckets import S3Server
-from tests.support.cycles import random_bytes
-from tests.support.repositories import commit_operation, get
+from tests.support.cluster.cycles import random_bytes
+from tests.support.storage.buckets import S3Server
+from tests.support.storage.repositories import commit_operation, get
 
 pytestmark = pytest.mark.usefixtures("small_packs")
 FILM = random_bytes(1_600_000)

@@ -15,9 +15,9 @@ from aeorsync.storage.shared import database, opening
 from aeorsync.storage.shared.bucket import Bucket as Calls
 from aeorsync.storage.shared.database import translate_database_error
 from aeorsync.storage.shared.opening import _with_tls_verification, open_store
-from tests.support.buckets import S3Server
-from tests.support.ports import REFUSING_URL
-from tests.support.postgres import PostgresServer
+from tests.support.loopback.ports import REFUSING_URL
+from tests.support.storage.buckets import S3Server
+from tests.support.storage.postgres import PostgresServer
 
 PROVEN = "sslmode=verify-full"
 

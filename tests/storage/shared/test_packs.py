@@ -20,7 +20,7 @@ from aeorsync.storage.shared.packs import ObjectPacks, ReadAhead
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.packs import RECORD_HEAD
 from tests.storage.stores import chunk
-from tests.support.cycles import random_bytes
+from tests.support.cluster.cycles import random_bytes
 
 
 def packs_in(bucket: MemoryStore) -> ObjectPacks:

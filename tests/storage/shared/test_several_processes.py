@@ -13,7 +13,7 @@ from aeorsync.storage.commit.intent import Intent, StoredResponse
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.shared import database
 from tests.storage.shared.backends import SharedBackend
-from tests.support.repositories import commit_operation, files, put
+from tests.support.storage.repositories import commit_operation, files, put
 
 
 def write(process: Repository, name: str) -> None:

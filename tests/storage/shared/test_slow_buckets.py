@@ -14,9 +14,9 @@ from aeorsync.errors import DiskFullError, UnavailableError
 from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.storage.shared.bucket import Bucket
 from aeorsync.storage.shared.opening import create_bucket_client
-from tests.support.buckets import S3Server
-from tests.support.ports import REFUSING_URL
+from tests.support.loopback.ports import REFUSING_URL
 from tests.support.seeded import seeded_bytes
+from tests.support.storage.buckets import S3Server
 
 OK = b'HTTP/1.1 200 OK\r\nETag: "x"\r\nContent-Length: 0\r\n\r\n'
 BODY = seeded_bytes(1 << 20)

@@ -15,8 +15,8 @@ from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.snapshots import change_reader
 from aeorsync.storage.snapshots.change_reader import ChangeReader
 from aeorsync.storage.snapshots.directory_timeline import timeline_page
-from tests.support.maintenance import restore_path_to_time
-from tests.support.repositories import commit_operation, exchange, memory_repository, put
+from tests.support.storage.maintenance import restore_path_to_time
+from tests.support.storage.repositories import commit_operation, exchange, memory_repository, put
 
 
 def change_something(nodes, clock, chance: random.Random) -> None:

@@ -23,9 +23,15 @@ from aeorsync.storage.snapshots.directory_timeline import timeline_page
 from aeorsync.storage.snapshots.path_changes import PathHistoryReader
 from aeorsync.storage.tree import recent_entries
 from aeorsync.storage.tree.views import NodeCache
-from tests.support.clock import FakeClock
-from tests.support.maintenance import purge, restore_path_to_time
-from tests.support.repositories import commit_operation, files, memory_repository, pull, put
+from tests.support.storage.maintenance import purge, restore_path_to_time
+from tests.support.storage.repositories import (
+    commit_operation,
+    files,
+    memory_repository,
+    pull,
+    put,
+)
+from tests.support.timing.clock import FakeClock
 
 NAMES = [f"/d/{'sub/' * (n % 2)}f{n:02d}.txt" for n in range(12)]
 ADA, BOB = 0xADA, 0xB0B

@@ -27,8 +27,14 @@ from aeorsync.storage.snapshots.restore_to_time import restore_to_time
 from aeorsync.storage.snapshots.revisions import ForkRevision
 from aeorsync.storage.tree.views import View
 from tests.storage.shortcuts import commit_alone, snapshot
-from tests.support.clock import FakeClock
-from tests.support.repositories import commit_operation, entry_at, exchange, memory_repository, put
+from tests.support.storage.repositories import (
+    commit_operation,
+    entry_at,
+    exchange,
+    memory_repository,
+    put,
+)
+from tests.support.timing.clock import FakeClock
 
 type Tree = dict[str, tuple[bytes, ...]]
 """The content hashes of the live versions at each path, best first; a directory has b""."""

@@ -16,9 +16,8 @@ from aeorsync.storage.snapshots.point_in_time import differences_since, snapshot
 from aeorsync.storage.snapshots.restore_to_time import restore_to_time
 from aeorsync.storage.tree.snapshot_records import REPLACED_PATH, RESOLVED
 from tests.storage.shortcuts import snapshot
-from tests.support.clock import FakeClock
-from tests.support.maintenance import purge, restore_path_to_time, run_purge_worker
-from tests.support.repositories import (
+from tests.support.storage.maintenance import purge, restore_path_to_time, run_purge_worker
+from tests.support.storage.repositories import (
     commit_operation,
     exchange,
     files,
@@ -27,6 +26,7 @@ from tests.support.repositories import (
     put,
     put_many,
 )
+from tests.support.timing.clock import FakeClock
 
 
 def move(node: Repository, source: str, target: str, *, by_hand: bool = False) -> None:

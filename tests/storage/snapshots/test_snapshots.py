@@ -15,7 +15,7 @@ from aeorsync.storage.snapshots.snapshots import (
     snapshots,
 )
 from tests.storage.shortcuts import put_record, snapshot, tree_nodes
-from tests.support.repositories import pull, put, put_many
+from tests.support.storage.repositories import pull, put, put_many
 
 
 def test_snapshots_are_listed_from_their_records(node: Repository) -> None:

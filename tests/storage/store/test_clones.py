@@ -14,9 +14,9 @@ from aeorsync.errors import CorruptError, DiskFullError
 from aeorsync.runtime.system import clones
 from aeorsync.storage.store.embedded import EmbeddedStore
 from tests.storage.stores import HEAD, chunk, has_all_chunks, pack_files, put_durable_chunks
-from tests.support.cloned_chunks import clone_file, format_version, verify_file
-from tests.support.cycles import random_bytes
-from tests.support.mounts import disk, run
+from tests.support.cluster.cycles import random_bytes
+from tests.support.disks.mounts import disk, run
+from tests.support.storage.cloned_chunks import clone_file, format_version, verify_file
 
 pytestmark = pytest.mark.starts_process
 

@@ -10,7 +10,7 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import PLAIN, ZSTD, compress_chunk, unpack
 from aeorsync.wire.limits import MAX_CHUNK
 from tests.storage.shortcuts import stored_chunk_ids
-from tests.support.cycles import random_bytes
+from tests.support.cluster.cycles import random_bytes
 
 
 @pytest.mark.parametrize(

@@ -17,10 +17,10 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store import disk_space, packs
 from aeorsync.storage.store.disk_space import DiskSpace, DiskUsage
 from tests.storage.stores import pack_files, raise_no_space
-from tests.support.clock import FakeClock
-from tests.support.cycles import put_large, random_bytes, remove
-from tests.support.repositories import files, get, open_repository, put
-from tests.support.small_disk import fill_disk, remove_files, tmpfs
+from tests.support.cluster.cycles import put_large, random_bytes, remove
+from tests.support.disks.small_disk import fill_disk, remove_files, tmpfs
+from tests.support.storage.repositories import files, get, open_repository, put
+from tests.support.timing.clock import FakeClock
 
 MIB = 1 << 20
 

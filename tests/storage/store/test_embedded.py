@@ -32,7 +32,7 @@ from tests.storage.stores import (
     put_durable_chunks,
     raise_no_space,
 )
-from tests.support.clock import FakeClock
+from tests.support.timing.clock import FakeClock
 
 A, B, NAME = chunk(b"a" * 1000), chunk(b"b" * 80), b"n" * 32
 

@@ -16,7 +16,7 @@ from aeorsync.storage.store.local_records import (
     as_json,
     msgpack_encoding,
 )
-from tests.support.memory_store import MemoryStore
+from tests.support.storage.memory_store import MemoryStore
 
 
 class Point(msgspec.Struct):

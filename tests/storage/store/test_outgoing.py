@@ -25,14 +25,14 @@ from aeorsync.wire.sync import CHUNKS_HEADER, FRAMES_TYPE, IDS_TYPE
 from tests.api.blob_calls import fetch_chunks_framed
 from tests.storage.stores import pack_files
 from tests.support.api.nodes import NodeClient, loop, run_node_with_client
-from tests.support.backups import back_up, opened, read_files, write_files
-from tests.support.cloned_chunks import clone_contents
-from tests.support.cycles import context
-from tests.support.loops import run
-from tests.support.peer import FakePeer
-from tests.support.repositories import files, memory_repository, put
+from tests.support.cluster.cycles import context
+from tests.support.cluster.peer import FakePeer
+from tests.support.disks.small_disk import tmpfs
 from tests.support.seeded import seeded_bytes
-from tests.support.small_disk import tmpfs
+from tests.support.storage.backups import back_up, opened, read_files, write_files
+from tests.support.storage.cloned_chunks import clone_contents
+from tests.support.storage.repositories import files, memory_repository, put
+from tests.support.timing.loops import run
 
 __all__ = ["loop"]
 

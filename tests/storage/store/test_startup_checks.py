@@ -14,7 +14,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import PACKS_MISSING_SINCE
 from aeorsync.storage.store.startup_checks import CRASHED, NON_VOTING_REASON
 from tests.storage.stores import pack_files
-from tests.support.repositories import files, get, open_repository, put
+from tests.support.storage.repositories import files, get, open_repository, put
 
 
 def open_node(folder: Path) -> closing[Repository]:

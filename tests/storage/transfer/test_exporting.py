@@ -37,10 +37,9 @@ from tests.storage.shortcuts import (
     texts,
 )
 from tests.storage.stores import lose_chunks
-from tests.support.clock import FakeClock
-from tests.support.cycles import random_bytes, remove
-from tests.support.fake_placement import FakePlacement
-from tests.support.repositories import (
+from tests.support.cluster.cycles import random_bytes, remove
+from tests.support.cluster.fake_placement import FakePlacement
+from tests.support.storage.repositories import (
     entry_at,
     exchange,
     files,
@@ -51,6 +50,7 @@ from tests.support.repositories import (
     put_many,
     take_snapshot,
 )
+from tests.support.timing.clock import FakeClock
 
 NOW = 1_700_000_000_000
 VECTOR = Path(__file__).parents[3] / "docs/internals/vectors/export.json"

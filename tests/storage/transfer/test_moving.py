@@ -22,7 +22,7 @@ from aeorsync.storage.transfer.moving import StoreMove
 from tests.storage.shared.backends import SharedBackend
 from tests.storage.shortcuts import snapshot
 from tests.storage.stores import flip_bit, pack_files
-from tests.support.repositories import files, memory_repository, pull, put, put_many
+from tests.support.storage.repositories import files, memory_repository, pull, put, put_many
 
 WALL = SystemClock()
 Open = Callable[[], MovableStore]

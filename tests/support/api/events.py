@@ -1,7 +1,7 @@
 """Causes events, and reads the paths that they report."""
 
 from tests.api.streams import Event, ServedNode, Stream
-from tests.support.repositories import put
+from tests.support.storage.repositories import put
 
 EVENTS = "/system/events"
 

@@ -61,11 +61,11 @@ from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.holdings import HoldingReply
-from tests.support.clock import FakeClock
-from tests.support.guarantees import standalone_guarantees
-from tests.support.repositories import open_repository
+from tests.support.aeordb.versionless import versionless_peers
+from tests.support.cluster.guarantees import standalone_guarantees
 from tests.support.seeded import seeded_uuid
-from tests.support.versionless import versionless_peers
+from tests.support.storage.repositories import open_repository
+from tests.support.timing.clock import FakeClock
 
 EACH_STORE = pytest.mark.parametrize(
     "kept_in",

@@ -23,11 +23,11 @@ from aeorsync.wire.headers import FROM_HEADER
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from tests.api.blob_calls import frames_of
 from tests.api.diff_readers import read_frames
+from tests.support.aeordb.versionless import versionless_peers
 from tests.support.api.nodes import NodeClient, StandaloneMember, Start
-from tests.support.clock import FakeClock
-from tests.support.repositories import open_repository
 from tests.support.seeded import GENERATOR
-from tests.support.versionless import versionless_peers
+from tests.support.storage.repositories import open_repository
+from tests.support.timing.clock import FakeClock
 
 EDGE, OTHER = 42, 43
 

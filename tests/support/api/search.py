@@ -11,7 +11,7 @@ from aeorsync.search import service
 from aeorsync.search.service import SearchService
 from tests.api.api_requests import put
 from tests.support.api.nodes import NodeClient, running
-from tests.support.search import InProcessIndexer
+from tests.support.storage.search import InProcessIndexer
 
 
 class Searcher(NodeClient):

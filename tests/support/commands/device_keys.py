@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.config.profiles import Profiles
 from tests.support.commands.machines import Machine, Make
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 
 def add_folders(node: NodeProcess) -> NodeProcess:

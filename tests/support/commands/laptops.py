@@ -12,7 +12,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.clock import format_exact_time
 from tests.support.commands.in_process import Call
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 
 @pytest.fixture(scope="module")

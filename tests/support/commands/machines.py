@@ -19,7 +19,7 @@ from tests.support.api.invitations import Guest
 from tests.support.api.nodes import NodeClient
 from tests.support.commands.processes import COMMAND
 from tests.support.networks import NO_MULTICAST
-from tests.support.nodes import (
+from tests.support.nodes.processes import (
     NodeProcess,
 )
 

@@ -2,7 +2,7 @@
 
 from random import Random
 
-from tests.support.patches import FAST_KDF, patched
+from tests.support.processes.patches import FAST_KDF, patched
 from tools.folders.clients import FolderProcess
 
 

@@ -19,9 +19,10 @@ import pytest
 from aeorsync.cli.entry import main
 from aeorsync.core.auth.tokens import ROOT, SYNC_SCOPE, mint
 from aeorsync.storage.data_folder import DataFolder
-from tests.support.idle import await_idle
-from tests.support.namespaces import NamespacePair
-from tests.support.nodes import (
+from tests.support.loopback.ports import free_port
+from tests.support.networks.namespaces import NamespacePair
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import (
     NodeFailedError,
     NodeProcess,
     Pair,
@@ -29,7 +30,6 @@ from tests.support.nodes import (
     pair,
     wait_until,
 )
-from tests.support.ports import free_port
 
 COMMAND = [str(Path(sys.executable).with_name("aeorsync"))]
 SOON = ("--sync-interval", "1")

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from aeorsync import Client
-from tests.support.advice import find_recommended_command
+from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.processes import Done, Run
-from tests.support.nodes import NodeFailedError, NodeProcess
-from tests.support.ports import REFUSING_URL
+from tests.support.loopback.ports import REFUSING_URL
+from tests.support.nodes.processes import NodeFailedError, NodeProcess
 
 
 def advice(done: Done, name: str, **values: object) -> list[str]:

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 
 def find(node: NodeProcess, words: str, key: str | None = None, **query: str) -> Any:

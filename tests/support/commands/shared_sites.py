@@ -7,9 +7,9 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.support.buckets import S3Server
-from tests.support.nodes import NodeProcess
-from tests.support.postgres import PostgresServer, running_postgres
+from tests.support.nodes.processes import NodeProcess
+from tests.support.storage.buckets import S3Server
+from tests.support.storage.postgres import PostgresServer, running_postgres
 
 KEYS = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret"}
 

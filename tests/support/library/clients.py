@@ -6,7 +6,7 @@ from urllib.parse import quote
 import httpx
 
 from aeorsync.client import AsyncClient
-from tests.support.nodes import NodeProcess
+from tests.support.nodes.processes import NodeProcess
 
 
 def client_of(node: NodeProcess) -> AsyncClient:

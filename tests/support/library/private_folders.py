@@ -7,8 +7,8 @@ from aeorsync.client.private import renewal
 from aeorsync.client.private.vault import chunk_ids_of
 from aeorsync.core.paths import path_to_literal_glob
 from tests.support.library.clients import client_of
-from tests.support.loops import run
-from tests.support.nodes import wait_until
+from tests.support.nodes.processes import wait_until
+from tests.support.timing.loops import run
 
 
 def hidden(diary, path):

@@ -4,7 +4,7 @@ import shlex
 import sys
 from pathlib import Path
 
-from tests.support.certificates import CertificateAuthority
+from tests.support.loopback.certificates import CertificateAuthority
 from tests.support.networks.machine import Machine
 
 

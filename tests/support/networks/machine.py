@@ -12,10 +12,10 @@ from typing import Any, Final
 
 import pytest
 
-from tests.support.namespaces import THREAD_NAMESPACE, enter_namespace
 from tests.support.networks import programs
+from tests.support.networks.namespaces import THREAD_NAMESPACE, enter_namespace
 from tests.support.networks.window import Window
-from tests.support.nodes import wait_until
+from tests.support.nodes.processes import wait_until
 
 _BOOT: Final = r"""
 mount -t tmpfs -o mode=755 none /run
@@ -167,7 +167,7 @@ class Machine:
         self.run(f"while kill -KILL -- -{job}; do sleep 0.01; done")
 
     def _forked(self, command: str, folder: str = "") -> list[str]:
-        """Return the equivalent of `_shell` that `tests.support.processes` can fork."""
+        """Return the equivalent of `_shell` that `tests.support.processes.forking` can fork."""
         words = [re.sub("^~(?=/)", str(self.home), word) for word in shlex.split(command)[1:]]
         machine = str(self._proc), json.dumps({**self.environment, "PWD": str(self.path(folder))})
         return [sys.executable, "-m", "tests.support.networks.enter", *machine, *words]

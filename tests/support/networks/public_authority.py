@@ -5,7 +5,7 @@ import shlex
 import sys
 from typing import Final
 
-from tests.support.certificates import CertificateAuthority
+from tests.support.loopback.certificates import CertificateAuthority
 from tests.support.networks import programs
 from tests.support.networks.internet import HOME_PUBLIC, Internet
 from tests.support.networks.machine import Machine

@@ -24,7 +24,7 @@ from tests.support.networks.internet import Internet
 from tests.support.networks.machine import PLAIN_AEORSYNC, Machine
 from tests.support.networks.programs import ROOT
 from tests.support.networks.window import Window
-from tests.support.nodes import wait_until
+from tests.support.nodes.processes import wait_until
 
 NOT_RUN: Final = {
     r"winget |brew ": "the program is not available here",

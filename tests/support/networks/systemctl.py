@@ -2,8 +2,8 @@
 
 Supports ``start``, ``stop``, ``restart``, ``kill``, ``is-active``, ``enable`` and ``disable`` for
 the units in ``~/.config/systemd/user``. It applies ``ExecStart``, ``Environment``, the restart
-rules, and the restrictions that `tests.support.systemd_sandbox` knows, such as the socket
-families. The output of a unit goes to ``~/.logs/NAME``.
+rules, and the restrictions that `tests.support.processes.systemd_sandbox` knows, such as the
+socket families. The output of a unit goes to ``~/.logs/NAME``.
 
 Of the system's units, it knows only those in `_SYSTEM_UNITS`, and it can start ``wg-quick@``.
 """
@@ -20,7 +20,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-_SANDBOX = Path(__file__).parents[1] / "systemd_sandbox.py"
+_SANDBOX = Path(__file__).parents[1] / "processes/systemd_sandbox.py"
 _SYSTEM_UNITS = {
     # pytest's folders are below /tmp, where sshd would not accept a key file.
     "ssh": "{sshd} -D -e -o StrictModes=no",

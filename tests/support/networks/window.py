@@ -19,8 +19,8 @@ _CONTROL: Final = re.compile(r"\x1b\[[0-9;?]*[a-zA-Z]|\r")
 class Window:
     """A command that runs in a terminal until it ends, or its machine is powered off.
 
-    Unlike a `tests.support.terminal.Terminal`, it is read all the time, so it can stay open while
-    a test does other things. `Machine.open_window` creates one.
+    Unlike a `tests.support.commands.terminal.Terminal`, it is read all the time, so it can stay
+    open while a test does other things. `Machine.open_window` creates one.
     """
 
     def __init__(

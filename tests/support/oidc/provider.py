@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from tests.support.checkout import ROOT
-from tests.support.ports import free_port
+from tests.support.loopback.ports import free_port
 
 CLIENT_ID = "aeorsync"
 CLIENT_SECRET = "a secret: 100% +/="

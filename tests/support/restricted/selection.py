@@ -18,8 +18,8 @@ from typing import Any, Final
 
 import pytest
 
-from tests.support import synced_folders
-from tests.support.prerequisites import DOES_NOT_APPLY
+from tests.support.folders import synced_folders
+from tests.support.plugins.prerequisites import DOES_NOT_APPLY
 from tests.support.restricted import child
 from tests.support.restricted.layer import restricting
 from tests.support.restricted.systems import SYSTEMS, Capability, System, is_marker

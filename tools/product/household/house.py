@@ -8,7 +8,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Final
 
-from tests.support.command_runner import CommandRunner
+from tests.support.commands.command_runner import CommandRunner
 from tests.support.commands.machines import accept
 from tools.folders.trees import look_at_server
 from tools.product.household.computer import Computer

@@ -36,9 +36,9 @@ from aeorsync.folder.moves.synced_path import PathMovedError
 from aeorsync.folder.plan.withheld import release_withheld
 from tests.support.api.public_links import CURL
 from tests.support.commands.machines import accept
-from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, await_peer_connections, pair, pause
-from tests.support.synced_folders import SyncedFolder
+from tests.support.folders.synced_folders import SyncedFolder
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, await_peer_connections, pair, pause
 from tools.product import suspensions
 from tools.product.items.model import (
     BACKUP,

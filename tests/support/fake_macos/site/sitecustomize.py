@@ -4,8 +4,8 @@ import os
 import traceback
 
 try:
-    from tests.support import patches
     from tests.support.fake_macos.process import pretend_to_be_macos
+    from tests.support.processes import patches
 
     pretend_to_be_macos()
     patches.apply()
