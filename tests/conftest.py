@@ -16,7 +16,7 @@ import structlog
 from hypothesis import Phase, settings
 
 from aeorsync.runtime import log, resources
-from tests.support import seeded
+from tests.support import fast_passwords, seeded
 from tests.support.folders import slices
 from tests.support.networks import NO_MULTICAST
 from tests.support.processes import forking
@@ -65,6 +65,7 @@ if "sniffio" not in sys.modules and find_spec("sniffio") is None:
     sys.modules["sniffio"] = None  # or httpx searches the disk for it with each request
 
 slices.apply()
+fast_passwords.apply()
 
 # Collecting tests makes a million objects that stay, and the default searches them all the time.
 resources.reduce_gc_frequency()

@@ -10,8 +10,11 @@ from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.registry import ARRIVAL_SUFFIX, DEPARTURE_SUFFIX
 from tests.folder.scenarios import back_up_node, restore_node
 from tests.support.api.public_links import CURL
+from tests.support.commands.command_runner import commands_in_one_process, runner
 from tests.support.desktop.page import Computer, computer_with_page
 from tests.support.nodes.processes import NodeProcess
+
+__all__ = ["commands_in_one_process", "runner"]
 
 OLD, NEW = "/Ada/Documents/Trip", "/Ada/2027/Trip"
 NAMES = [f"{number}.txt" for number in range(15)]

@@ -27,6 +27,7 @@ from typing import Any, Final
 
 import aeorsync
 from aeorsync.remote.trust import system_trust
+from tests.support import fast_passwords
 from tests.support.folders import slices
 from tests.support.networks.namespaces import THREAD_NAMESPACE, enter_namespace
 from tests.support.processes import patches
@@ -66,6 +67,7 @@ def preload_modules() -> None:
     for name in _LAZY_IMPORTS:
         importlib.import_module(name)
     system_trust()  # takes a third of a node's startup time
+    fast_passwords.apply()
     gc.collect()
     gc.freeze()
     request_huge_pages()
