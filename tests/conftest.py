@@ -29,6 +29,7 @@ pytest_plugins = [
     "tests.support.plugins.module_times",
     "tests.support.plugins.prerequisites",
     "tests.support.plugins.quick",
+    "tests.support.plugins.selection",
 ]
 
 # Failed assertions in shared code show their values, as those in tests do.

@@ -1,15 +1,19 @@
 """Prints the options of ``scripts/install`` that a test run needs, given the arguments of pytest.
 
 A test file needs a program if the file, one of its ``conftest.py`` files, or a module that these
-import from this repository uses the program. A run that names no file or folder needs everything.
+import from this repository uses the program. The core needs only pip packages.
 """
 
 import ast
 import re
 import sys
+from argparse import ArgumentParser
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path
+
+from tests.support.plugins import selection
+from tests.support.plugins.changes import UnknownCommitError, changes_since
 
 ROOT = Path(__file__).resolve().parents[1]
 TESTS = ROOT / "tests"
@@ -34,10 +38,10 @@ EXCLUDING = ("--deselect", "--ignore", "--ignore-glob")
 
 def install_options(arguments: Sequence[str]) -> list[str]:
     """Return the options of ``scripts/install`` for a run of pytest with these arguments."""
-    files = [file for path in named_paths(arguments) for file in loaded_by_pytest(path)]
-    if not files:
+    paths = list(named_paths(arguments)) or paths_beyond_the_core(arguments)
+    if TESTS in paths:
         return ["--test"]
-    sources = with_imports(files)
+    sources = with_imports(file for path in paths for file in loaded_by_pytest(path))
     return ["--pytest", *(option for option, use in USES.items() if any(map(use.search, sources)))]
 
 
@@ -50,6 +54,24 @@ def named_paths(arguments: Sequence[str]) -> Iterator[Path]:
                 yield TESTS
             elif path.is_relative_to(TESTS):
                 yield path
+
+
+def paths_beyond_the_core(arguments: Sequence[str]) -> list[Path]:
+    """Return the files and folders that the options of `selection` add to the core."""
+    parser = ArgumentParser(add_help=False, allow_abbrev=False)
+    parser.add_argument("--all", "--landing", action="store_true")
+    parser.add_argument("--changed", nargs="?", const="HEAD")
+    options, _ = parser.parse_known_args(arguments)
+    if options.all:
+        return [TESTS]
+    if not options.changed:
+        return []
+    try:
+        changes = changes_since(options.changed, ROOT)
+    except UnknownCommitError:  # pytest reports it
+        return []
+    directories = [TESTS / name for name in selection.directories_for(changes.files)]
+    return [*directories, *{ROOT / module for module, _ in changes.definitions}]
 
 
 def loaded_by_pytest(path: Path) -> list[Path]:

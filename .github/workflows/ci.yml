@@ -41,6 +41,7 @@ jobs:
           apt-get install -qq -y --no-install-recommends ca-certificates git
       - uses: actions/checkout@v5
         with:
+          fetch-depth: 0 # a check counts the commits since .ci/rotation
           persist-credentials: false
       # Git refuses to work in a directory that another user owns.
       - name: Make root the owner of the checkout
@@ -52,7 +53,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: .ci/run
+      - run: .ci/run --all
 
   # Users get the newest versions that pyproject.toml allows, not those in requirements.lock. This job
   # finds a release of a dependency that breaks aeorsync.
@@ -88,7 +89,7 @@ jobs:
           .venv/bin/python -m pip install --editable '.[build,test]'
           .venv/bin/python -m pip freeze
       - name: Run the tests
-        run: .venv/bin/python -m pytest -n auto --dist loadscope --no-loadscope-reorder --ignore=tests/house
+        run: .venv/bin/python -m pytest --all -n auto --dist loadscope --no-loadscope-reorder --ignore=tests/house
 
   portable:
     name: ${{ matrix.system }}, portable tests and check-system

@@ -133,12 +133,12 @@ def test_the_default_install_can_search_pdfs_and_has_no_desktop_packages() -> No
 def test_ci_runs_the_checks_and_both_test_suites() -> None:
     commands = {
         "stage checks ./scripts/check",
-        "stage windows ./scripts/test --require-prerequisites --windows",
+        "stage windows ./scripts/test --require-prerequisites --windows $selection",
         # Each of these commands runs the tests that the other two omit.
-        'TEST_WORKERS=$(nproc) niceness=10 stage in-process run_tests "${in_process[@]}"',
-        'stage real-processes run_tests "${in_process[@]/#/--ignore=}" --ignore=tests/folder',
+        "TEST_WORKERS=$(nproc) niceness=10 stage core run_tests",
+        "stage beyond-the-core run_tests $selection --without-core --ignore=tests/folder",
         (
-            "TEST_WORKERS=$(nproc) stage folders-on-xfs run_tests tests/folder"
+            "TEST_WORKERS=$(nproc) stage folders-on-xfs run_tests $selection tests/folder"
             ' --basetemp="$disks/xfs/tests"'
         ),
     }

@@ -9,9 +9,9 @@ until it ends. ``tests/module_times.txt`` has two times for each module:
 Modules are ordered by the sum. The elapsed time alone depends too much on what else was running
 during the recording. A module without a record gets the median of its directory.
 
-With ``TEST_RECORD_TIMES=1``, a run replaces the records of the modules that it ran, and keeps the
-others. Nothing is recorded by a run that selects single tests or stops early, or by one that a
-test has started. A failure to record is reported, but does not change the run's result.
+With ``TEST_RECORD_TIMES=1``, a run replaces the records of the modules that it ran in full, and
+keeps the others. Nothing is recorded by a run that names single tests or stops early, or by one
+that a test has started. A failure to record is reported, but does not fail the run.
 """
 
 import fcntl
@@ -34,8 +34,8 @@ _HEADER: Final = (
     "# Processor seconds, elapsed seconds and module. See tests/support/plugins/module_times.py.\n"
 )
 _XDIST_KEY: Final = "module_times"
-_PARTIAL_OPTIONS: Final = ("keyword", "markexpr", "deselect", "quick", "lf", "setuponly")
-"""The options of pytest with which a run covers only a part of a module."""
+_PARTIAL_OPTIONS: Final = ("lf", "setuponly")
+"""The options of pytest that leave out a part of a module without deselecting it."""
 
 _CONSOLE: Final = TESTS / "console"
 """These modules stay together, because a worker closes its browser when it leaves the package."""
@@ -161,6 +161,10 @@ class Recorder:
         self._measured: dict[str, Times] = {}
         self._module_start: Times | None = None
         self._ran: set[Path] = set()
+        self._partial: set[Path] = set()
+
+    def pytest_deselected(self, items: Iterable[pytest.Item]) -> None:
+        self._partial |= {item.path for item in items}
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_call(self, item: pytest.Item) -> None:
@@ -178,7 +182,7 @@ class Recorder:
         if nextitem is not None and nextitem.path == item.path:
             return result
         self._module_start = None
-        if item.path in self._ran:
+        if item.path in self._ran and item.path not in self._partial:
             # The total falls if a process of an earlier module has ended without being reaped.
             processor = max(0, processor_seconds() - start.processor)
             self._add([(_module_name(item.path), processor, time.monotonic() - start.elapsed)])
