@@ -25,7 +25,8 @@ from functools import lru_cache
 from http import HTTPStatus
 from typing import Any, ClassVar, Final
 
-from uvicorn.protocols.http.httptools_impl import HEADER_RE, STATUS_LINE, RequestResponseCycle
+from uvicorn.protocols.http.httptools_impl import STATUS_LINE, RequestResponseCycle
+from uvicorn.protocols.utils import HEADER_RE
 
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.socket_writer import SocketWriter
