@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     __all__ = ["__version__"]
     __all__ += public.__all__
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"
 """The only definition of the version number. Package builds read it from here."""
 
 
