@@ -61,7 +61,8 @@ def test_the_changelog_has_an_entry_for_the_current_version() -> None:
 
 def test_the_readme_of_the_tests_names_every_directory() -> None:
     # The subdirectories of the other directories mirror the package.
-    parents = {ROOT / name for name in ("tests", "tests/promises", "tests/support", "tools")}
+    listed = ("tests", "tests/nodes", "tests/promises", "tests/support", "tools")
+    parents = {ROOT / name for name in listed}
     directories = {path for file in repository_files() for path in file.parents}
     names = {f"`{path.relative_to(ROOT)}/`" for path in directories if path.parent in parents}
     text = (ROOT / "tests/README.md").read_text()

@@ -12,8 +12,7 @@ import pytest
 ROOT = Path(__file__).parents[2]
 SCRIPTS = sorted(
     path
-    for folder in ("scripts", ".ci")
-    for path in (ROOT / folder).iterdir()
+    for path in (*(ROOT / "scripts").iterdir(), ROOT / ".ci/run")
     if path.is_file() and path.suffix == ""
 )
 

@@ -30,7 +30,7 @@ NOT_RUN: Final = {
     r"winget |brew ": "the program is not available here",
     r"sudo apt ": "it would change the real machine",
     r"\./scripts/start$": "it installs from the network; a recipe runs `aeorsync start`",
-    r"\./scripts/test ": "it is this test suite",
+    r"\./scripts/test\b": "it is this test suite",
     r"uv tool |pipx ": "it installs from the network; see tests/windows and the wheel's tests",
 }
 """The reason why no recipe runs a command, by a pattern for its beginning."""

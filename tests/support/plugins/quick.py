@@ -4,7 +4,7 @@ The quick run takes every test at or below a path in `INCLUDED`, unless it is at
 `EXCLUDED` or has the marker ``starts_process``. It needs no program other than Python: a selected
 test that starts a process fails. It also fails without ``--quick``, because CI makes no quick run.
 
-The budget is 90 seconds of processor time for at least 3,000 tests. If the run outgrows it, add
+The budget is two minutes of processor time for about 5,000 tests. If the run outgrows it, add
 the slowest module to `EXCLUDED`: ``./scripts/test --quick --durations 20`` shows which that is.
 """
 
