@@ -127,7 +127,9 @@ class NodeCluster(Cluster):
 class SyncthingCluster(Cluster):
     """Syncthing devices that all share one folder with each other. ``stack`` ends them."""
 
-    def __init__(self, network: Network, folder: Path, size: int, stack: ExitStack) -> None:
+    def __init__(
+        self, program: str, network: Network, folder: Path, size: int, stack: ExitStack
+    ) -> None:
         super().__init__(network)
         self._roots = [folder / f"files{number}" for number in range(size)]
         self._daemons: list[SyncthingDaemon] = []
@@ -136,7 +138,7 @@ class SyncthingCluster(Cluster):
             root.mkdir(parents=True)
             with network.at(number):
                 home = folder / f"home{number}"
-                self._daemons.append(SyncthingDaemon(owner, home, root, address(number)))
+                self._daemons.append(SyncthingDaemon(program, owner, home, root, address(number)))
         for number, daemon in enumerate(self._daemons):
             with network.at(number):
                 daemon.meet(*(other for other in self._daemons if other is not daemon))

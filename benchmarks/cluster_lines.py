@@ -1,11 +1,11 @@
 """The second part of `./scripts/bench cluster`: one file spreads to six nodes on limited lines.
 
 Each version keeps one cluster for all cases, and the versions take turns. Times count from the
-start of the write. `--scale` changes the size of the file.
+start of the write. `--scale` changes the size of the file. Of the two Syncthings, the one whose
+last node has the file sooner is reported.
 """
 
 import itertools
-import shutil
 import signal
 import statistics
 import sys
@@ -16,7 +16,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks import recording
+from benchmarks import programs, recording
 from benchmarks.cluster_hosts import (
     WRITER,
     Cluster,
@@ -138,7 +138,7 @@ def _spread(cluster: Cluster, case: Case, name: str) -> Spread:
 
 
 def _start_clusters(
-    folder: Path, packages: Mapping[str, Path], stack: ExitStack, *, with_syncthing: bool
+    folder: Path, packages: Mapping[str, Path], syncthings: Sequence[str], stack: ExitStack
 ) -> dict[str, Cluster]:
     network = stack.enter_context(on_a_network(SIZE))
     clusters: dict[str, Cluster] = {}
@@ -147,8 +147,8 @@ def _start_clusters(
         for _ in range(SIZE):
             nodes.add_node()
         clusters[version] = nodes
-    if with_syncthing:
-        clusters["syncthing"] = SyncthingCluster(network, folder / "syncthing", SIZE, stack)
+    for program in syncthings:
+        clusters[program] = SyncthingCluster(program, network, folder / program, SIZE, stack)
     for cluster in clusters.values():
         _spread(cluster, Case(), "warm-up")
     return clusters
@@ -186,22 +186,26 @@ def bench_lines(
     folder: Path, packages: Mapping[str, Path], case_names: Sequence[str], figures: Figures
 ) -> None:
     wanted = figures.wanted
-    with_syncthing = SYNCTHING_CASE in case_names and wanted.includes("syncthing")
-    if with_syncthing and shutil.which("syncthing") is None:
-        print("  syncthing is not installed, and is skipped", file=sys.stderr)
-        with_syncthing = False
+    syncthings = programs.prepare_syncthings(figures) if SYNCTHING_CASE in case_names else []
     results: dict[tuple[str, str], list[Spread]] = defaultdict(list)
     with ExitStack() as stack:
-        clusters = _start_clusters(folder, packages, stack, with_syncthing=with_syncthing)
+        clusters = _start_clusters(folder, packages, syncthings, stack)
         deadline = time.monotonic() + wanted.minutes * 60
         for turn in range(wanted.rounds):
             for case_name, tool in itertools.product(case_names, clusters):
-                if tool == "syncthing" and case_name != SYNCTHING_CASE:
+                if tool in syncthings and case_name != SYNCTHING_CASE:
                     continue
                 spread = _spread(clusters[tool], LINE_CASES[case_name], f"{case_name}-{turn}")
                 results[case_name, tool].append(spread)
                 print(f"  round {turn + 1}, {case_name}, {tool}: {spread}", file=sys.stderr)
             if time.monotonic() > deadline:
                 break
+    if syncthings:
+        results[SYNCTHING_CASE, "syncthing"] = programs.faster_syncthing(
+            f"{SYNCTHING_CASE}, last node",
+            {program: results.pop((SYNCTHING_CASE, program)) for program in syncthings},
+            lambda spreads: [spread.last_s for spread in spreads],
+            figures,
+        )
     _report(results, figures)
     _compare(results, figures)

@@ -212,6 +212,8 @@ def main() -> None:
             WORKS[work](folder, figures)
             after = machine_info.calibrate(folder)
             tables = figures.tables or [recording.figures_table(figures.rows)]
+            if figures.notes:
+                tables.append("\n".join(f"- {note}" for note in figures.notes))
             about = recording.entry(machine, before, after)
             works[work] = {**about, "rows": figures.rows, "tables": tables}
             figures.show()

@@ -4,6 +4,7 @@ In each round, every tool gets the same data in new folders. The tools run one a
 each round starts with a different tool. The disk is flushed before each measurement, so that no
 tool pays for another tool's pending writes. The output is compared with the input after each step.
 Unison and rclone skip a step in later rounds if it took them twice as long as the fastest tool.
+Both Syncthings run, and each row reports the faster one.
 """
 
 import math
@@ -14,15 +15,18 @@ import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable
+from functools import partial
+from itertools import product
 from pathlib import Path
 from typing import Any, Self, cast
 
-from benchmarks import comparison_tables
+from benchmarks import comparison_tables, programs
 from benchmarks.comparison_workloads import GROUPS, Group, Step, steps
 from benchmarks.folder import same, settled
 from benchmarks.measuring import Figures, WrongError
-from benchmarks.other_tools import TOOLS, Syncthing, missing
+from benchmarks.other_tools import TOOLS, Syncthing
 from benchmarks.our_tools import OURS, WRITES, Chain, Watch, until
+from benchmarks.programs import SYNCTHINGS
 
 HOPELESS = {"unison": 2.0, "rclone": 2.0, "rclone-local": 2.0}
 """A tool is not asked again for what took it that many times the best."""
@@ -35,7 +39,7 @@ UNFIT = {
 }
 """rclone's WebDAV takes 31 small files a second; their arrival is measured without a network."""
 SLOW = {
-    ("tiny", "syncthing"): 180.0,
+    **{("tiny", program): 180.0 for program in SYNCTHINGS},
     ("tiny", "unison"): 90.0,
     ("tiny", "rsync-fsync"): 90.0,
     ("tiny", "folder-watch"): 60.0,
@@ -83,7 +87,7 @@ class Other:
         self.peer.sync()
         told = [self._write(f"t{number}", is_told=True) for number in range(count)]
         seen = [self._write(f"w{number}", is_told=False) for number in range(WATCHED)]
-        return {"syncthing": told, "syncthing, watching": seen}
+        return {self.tools[0]: told, f"{self.tools[0]}, watching": seen}
 
     def _write(self, name: str, *, is_told: bool) -> float:
         began = time.perf_counter()
@@ -103,11 +107,17 @@ class Contest:
         self._folder, self._figures = folder, figures
         self._wanted = figures.wanted
         self._end = time.monotonic() + self._wanted.minutes * 60
-        self._others = [name for name in TOOLS if name not in missing()]
+        self._syncthings = programs.prepare_syncthings(figures)
+        self._others = [
+            name
+            for name in TOOLS
+            if name not in SYNCTHINGS
+            and self._wanted.includes(name)
+            and programs.prepare(name.partition("-")[0], figures)
+        ]
         self.samples: dict[str, dict[str, dict[int, float]]] = defaultdict(
             lambda: defaultdict(dict)
         )
-        self.notes: list[str] = [f"{name} is not installed: left out" for name in missing()]
         self._took: dict[str, float] = {}
 
     def run(self) -> None:
@@ -123,6 +133,18 @@ class Contest:
                     self._took[name] = time.monotonic() - began
         if not self._wanted.rows or "tiny" in self._wanted.rows:
             self._slow_ones()
+        self._keep_faster_syncthing()
+
+    def _keep_faster_syncthing(self) -> None:
+        """Replace the samples of the two Syncthings with those of the faster one, in each row."""
+        for (row, samples), mode in product(self.samples.items(), ("", ", watching")):
+            results = {
+                name: samples.pop(name + mode) for name in SYNCTHINGS if name + mode in samples
+            }
+            if results:
+                title = comparison_tables.ROWS[row].title + mode
+                faster = programs.faster_syncthing(title, results, dict.values, self._figures)
+                samples["syncthing" + mode] = faster
 
     def _left(self) -> float:
         return self._end - time.monotonic()
@@ -142,10 +164,8 @@ class Contest:
 
     def _order(self, turn: int) -> list[Any]:
         """Everybody; each round begins with another."""
-        everybody = [*OURS, *self._others]
-        if self._wanted.tools:
-            asked = set(self._wanted.tools)
-            everybody = [one for one in everybody if asked & set(self._tools_of(one))]
+        ours = [one for one in OURS if any(map(self._wanted.includes, one.tools))]
+        everybody = [*ours, *self._others, *self._syncthings]
         at = turn * 2 % max(1, len(everybody))
         return everybody[at:] + everybody[:at]
 
@@ -162,7 +182,7 @@ class Contest:
                 if self._left() > need:
                     self._play(one, GROUPS["tiny"], 0)
                 else:
-                    self.notes.append(f"{tool}, 100 000 files: not measured within --minutes")
+                    self._figures.note(f"{tool}, 100 000 files: not measured within --minutes")
 
     def _play(self, one: Any, group: Group, turn: int) -> None:
         tools = self._tools_of(one)
@@ -186,8 +206,9 @@ class Contest:
 
     def _fail(self, tool: str, what: str, error: Exception) -> None:
         """Say so and go on: one that fails must not cost the figures of all others."""
-        self.notes.append(f"**{tool} failed** at {what}: {type(error).__name__} {error}"[:200])
-        print(f"   {self.notes[-1]}", file=sys.stderr, flush=True)
+        note = f"**{tool} failed** at {what}: {type(error).__name__} {error}"[:200]
+        self._figures.note(note)
+        print(f"   {note}", file=sys.stderr, flush=True)
 
     def _note(self, row: str, took: dict[str, float], turn: int) -> None:
         for tool, seconds in took.items():
@@ -208,14 +229,12 @@ class Contest:
         """Small writes; as many of them in each round as make a hundred in all."""
         each = math.ceil(WRITES / self._wanted.rounds)
         candidates: list[tuple[str, Callable[[Path], Any]]] = [
-            ("nodes", Chain),
-            ("folder-watch", Watch),
+            (name, make)
+            for name, make in (("nodes", Chain), ("folder-watch", Watch))
+            if self._wanted.includes(name)
         ]
-        if "syncthing" in self._others:
-            candidates.append(("syncthing", lambda work: Other("syncthing", work)))
+        candidates += [(name, partial(Other, name)) for name in self._syncthings]
         for name, make in candidates:
-            if self._wanted.tools and name not in self._wanted.tools:
-                continue
             work = self._folder / "contest"
             try:
                 with make(work) as contestant:
@@ -238,7 +257,7 @@ def bench_peers(folder: Path, figures: Figures) -> None:
     """Our tools beside others."""
     contest = Contest(folder, figures)
     contest.run()
-    comparison_tables.report(contest.samples, contest.notes, figures)
+    comparison_tables.report(contest.samples, figures)
 
 
 CONTEST_WORKS = {"peers": bench_peers}

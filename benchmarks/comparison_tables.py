@@ -1,7 +1,7 @@
 """Checks the results of the tool comparison against their targets and formats them as tables."""
 
 import statistics
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from benchmarks.arithmetic import Ratio, Samples, best, ratio
@@ -47,7 +47,7 @@ ROWS = {
 Rows = Mapping[str, Mapping[str, Samples]]
 
 
-def report(samples: Rows, notes: Sequence[str], figures: Figures) -> None:
+def report(samples: Rows, figures: Figures) -> None:
     """Add all figures of a contest, and its tables."""
     for name, row in ROWS.items():
         measured = samples.get(name)
@@ -55,8 +55,6 @@ def report(samples: Rows, notes: Sequence[str], figures: Figures) -> None:
             _add_times(row, measured, figures)
             _add_ratios(name, row, measured, figures)
     figures.tables += [times_table(samples), ratios_table(samples)]
-    if notes:
-        figures.tables.append("\n".join(f"- {note}" for note in dict.fromkeys(notes)))
 
 
 def _add_times(row: Row, measured: Mapping[str, Samples], figures: Figures) -> None:

@@ -3,15 +3,15 @@
 A desktop uploads the files to one node, and a second computer downloads them from another node.
 A laptop that already has the files then syncs with that node too. Syncthing scans the same files,
 without a second device. ``--files`` sets the sizes, and ``--tools`` selects nodes or syncthing.
+Of the two Syncthings, the one that takes less processor time is reported.
 """
 
 import shutil
-import sys
 import time
 from pathlib import Path
 from typing import Final
 
-from benchmarks import measuring
+from benchmarks import measuring, programs
 from benchmarks.folder import Run, client, make_tiny, run, same
 from benchmarks.measuring import Figures, NodeProcess, ProcessCost, WrongError, root_of
 from benchmarks.other_tools import Peer, SyncthingDaemon, wait_until
@@ -22,15 +22,19 @@ _MAX_WAIT_S: Final = 7200
 
 
 def bench_first_sync(folder: Path, figures: Figures) -> None:
+    syncthings = programs.prepare_syncthings(figures)
     for count in map(measuring.scaled, figures.wanted.files):
         work, label = folder / "first-sync", f"{count:,} files"
         make_tiny(work / "desktop", count)
         if figures.wanted.includes("nodes"):
             _measure_aeorsync(work, count, label, figures)
-        if shutil.which("syncthing") is None:
-            print("  syncthing is not installed, so it is skipped", file=sys.stderr)
-        elif figures.wanted.includes("syncthing"):
-            figures.add_cost(f"{label}, Syncthing's first scan", _scan_with_syncthing(work, count))
+        if syncthings:
+            row = f"{label}, Syncthing's first scan"
+            costs = {name: _scan_with_syncthing(name, work, count) for name in syncthings}
+            faster = programs.faster_syncthing(
+                row, costs, lambda cost: [cost.processor_s], figures
+            )
+            figures.add_cost(row, faster)
         shutil.rmtree(work)
 
 
@@ -62,7 +66,7 @@ def _measure_aeorsync(work: Path, count: int, label: str, figures: Figures) -> N
             figures.add_cost(f"{label}, {name}", cost, _NODE_MIB)
 
 
-def _scan_with_syncthing(work: Path, count: int) -> ProcessCost:
+def _scan_with_syncthing(program: str, work: Path, count: int) -> ProcessCost:
     def has_scanned() -> bool:
         time.sleep(0.5)
         status = daemon.ask("GET", "/rest/db/status?folder=work")
@@ -70,7 +74,7 @@ def _scan_with_syncthing(work: Path, count: int) -> ProcessCost:
 
     root = work / "desktop"
     with Peer(work, root, root) as owner:
-        daemon = SyncthingDaemon(owner, work / "syncthing", root)
+        daemon = SyncthingDaemon(program, owner, work / program, root)
         daemon.meet()
         wait_until(has_scanned, _MAX_WAIT_S)
         return measuring.running_cost(daemon.worker_pid())

@@ -148,7 +148,6 @@ class Load:
     def __init__(self, figures: Figures, sites: list[Site]) -> None:
         self._figures, self._sites = figures, sites
         self.rows: list[list[str]] = []
-        self.notes: list[str] = []
 
     def drive(self, title: str, kind: str, work: Path, span: int = 1) -> None:
         """One kind of request to all who take it."""
@@ -161,7 +160,7 @@ class Load:
             try:
                 served = drive(site, kind, work, span)
             except WrongError as error:
-                self.notes.append(str(error))
+                self._figures.note(str(error))
                 cells.append("failed")
                 continue
             name = f"{title}: {site.name}"
@@ -254,7 +253,7 @@ def bench_load(folder: Path, figures: Figures) -> None:
             fields = {"Authorization": f"Bearer {node.key}"}
             connection.request("PUT", "/files/big.bin", body, fields)
             connection.getresponse().read()
-        sites, notes = others(stack, folder, folder / "site")
+        sites = others(stack, folder, folder / "site", figures)
         load = Load(figures, [ours(node), *sites])
         load.drive("GET of 1 KiB, one of 100 000", "get", folder)
         for span, name in RANGES:
@@ -264,8 +263,6 @@ def bench_load(folder: Path, figures: Figures) -> None:
         rows = [*measure_diffs(node, figures), *measure_events(node, figures)]
         figures.add("peak memory of the node", peak_mib(node), "MiB", "< 300", met=True)
     figures.tables += [load.table(), markdown(["aeorsync", "median ms", "p99 ms"], rows)]
-    if notes := [*notes, *load.notes]:
-        figures.tables.append("\n".join(f"- {note}" for note in notes))
 
 
 LOAD_WORKS = {"load": bench_load}

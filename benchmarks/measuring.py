@@ -93,12 +93,19 @@ class Figures:
         wanted: The options of the run.
         rows: The results: name, value, unit, target, whether it was met, and spread.
         tables: Additional Markdown tables.
+        notes: Remarks that are shown and recorded below the tables.
     """
 
     def __init__(self, wanted: Wanted | None = None) -> None:
         self.wanted = wanted or Wanted()
         self.rows: list[dict[str, object]] = []
         self.tables: list[str] = []
+        self.notes: list[str] = []
+
+    def note(self, text: str) -> None:
+        """Add a remark, unless it is already there."""
+        if text not in self.notes:
+            self.notes.append(text)
 
     def add(
         self,
@@ -131,6 +138,8 @@ class Figures:
                 str(row["name"]), f"{row['value']:,}", str(row["unit"]), str(row["target"]), met
             )
         Console().print(table)
+        for note in self.notes:
+            print(f"- {note}")
 
 
 def make_big(path: Path) -> None:

@@ -29,7 +29,7 @@ from aeorsync.core.hashing import chunk_id, hasher
 from aeorsync.wire import blobs, framing
 from aeorsync.wire.limits import KIB, MIB
 from aeorsync.wire.sync import FRAMES_TYPE
-from benchmarks import growth
+from benchmarks import growth, programs
 from benchmarks.arithmetic import Samples, ratio
 from benchmarks.measuring import (
     CLIENTS,
@@ -41,6 +41,7 @@ from benchmarks.measuring import (
     put_many,
     scaled,
 )
+from benchmarks.other_tools import RCLONE
 from benchmarks.recording import ROOT, markdown
 from tests.support.folders.mounted import MountProcess
 from tests.support.loopback.relay import Relay
@@ -88,7 +89,7 @@ def _mount_ours(work: Path, url: str, folder: str, key: str) -> Iterator[_Mounte
 def _mount_rclone(work: Path, url: str, folder: str, key: str) -> Iterator[_Mounted]:
     path = work.resolve() / "mount"
     path.mkdir(parents=True)
-    words = ["rclone", "mount", ":webdav:", str(path), "--vfs-cache-mode", "full", "--quiet"]
+    words = [RCLONE, "mount", ":webdav:", path, "--vfs-cache-mode", "full", "--quiet"]
     words += ["--config", str(work / "rclone.conf"), "--cache-dir", str(work / "cache")]
     words += ["--webdav-url", f"{url}/dav{folder}", "--webdav-vendor", "owncloud"]
     with subprocess.Popen(words, env={**os.environ, "RCLONE_WEBDAV_BEARER_TOKEN": key}) as process:
@@ -237,7 +238,7 @@ _ROWS: Final = (
 def bench_mount(folder: Path, figures: Figures) -> None:
     """Compare listing, reading and freshness with rclone, if it is installed."""
     mounters: dict[str, _Mounter] = {_OURS: _mount_ours}
-    if shutil.which("rclone"):
+    if programs.prepare("rclone", figures):
         mounters[_RCLONE] = _mount_rclone
     lines = []
     with NodeProcess(folder / "mount-node") as node:

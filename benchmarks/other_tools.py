@@ -7,7 +7,7 @@
 | unison | a server on a socket |
 | rclone | its WebDAV server, with eight concurrent transfers |
 | rclone-local | folder to folder without a network, with eight concurrent transfers |
-| syncthing | two daemons with fixed addresses, without discovery or relays |
+| syncthing1, syncthing2 | two daemons with fixed addresses, without discovery or relays |
 
 A tool that is not installed is skipped and reported. All tools listen on loopback only.
 """
@@ -16,11 +16,11 @@ import contextlib
 import http.client
 import json
 import os
-import shutil
 import socket
 import subprocess
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -28,9 +28,11 @@ from xml.etree import ElementTree as ET
 
 from benchmarks.measuring import WrongError
 from benchmarks.our_tools import until
+from benchmarks.programs import SYNCTHINGS, executable
 from tests.support.loopback.ports import free_port
 
 QUIET = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+RCLONE = executable("rclone")
 
 
 class Peer:
@@ -126,25 +128,29 @@ class Unison(Peer):
 class Rclone(Peer):
     def start(self) -> None:
         self.port = free_port()
-        self.serve("rclone", "serve", "webdav", "--addr", f"127.0.0.1:{self.port}", self.target)
+        self.serve(RCLONE, "serve", "webdav", "--addr", f"127.0.0.1:{self.port}", self.target)
         wait_for(self.port)
 
     def sync(self) -> None:
         url = f"http://127.0.0.1:{self.port}"
         more = ["--webdav-url", url, "--transfers", "8", "--checkers", "8"]
-        subprocess.run(["rclone", "sync", self.source, ":webdav:", *more], check=True, **QUIET)
+        subprocess.run([RCLONE, "sync", self.source, ":webdav:", *more], check=True, **QUIET)
 
 
 class RcloneLocal(Peer):
     def sync(self) -> None:
         more = ["--transfers", "8", "--checkers", "8"]
-        subprocess.run(["rclone", "sync", self.source, self.target, *more], check=True, **QUIET)
+        subprocess.run([RCLONE, "sync", self.source, self.target, *more], check=True, **QUIET)
 
 
 class Syncthing(Peer):
+    def __init__(self, program: str, work: Path, source: Path, target: Path) -> None:
+        super().__init__(work, source, target)
+        self._program = program
+
     def start(self) -> None:
         self.sides = [
-            SyncthingDaemon(self, self.work / f"syncthing-{root.name}", root)
+            SyncthingDaemon(self._program, self, self.work / f"syncthing-{root.name}", root)
             for root in (self.source, self.target)
         ]
         for side, other in (self.sides, self.sides[::-1]):
@@ -157,7 +163,7 @@ class Syncthing(Peer):
 
     def watch(self) -> None:
         """Watch the source. This is off at first, or a transfer would start before its timer."""
-        self.sides[0].ask("PATCH", "/rest/config/folders/work", {"fsWatcherEnabled": True})
+        self.sides[0].watch(delay_s=1)
 
     def tell(self, path: str) -> None:
         """Have it look at one path now; it answers when it has looked."""
@@ -171,32 +177,34 @@ class Syncthing(Peer):
 
 
 class SyncthingDaemon:
-    """One Syncthing device, which other devices reach at ``host``."""
+    """One Syncthing device, which other devices reach at ``host``.
 
-    def __init__(self, peer: Peer, home: Path, root: Path, host: str = "127.0.0.1") -> None:
+    ``program`` is one of `SYNCTHINGS`. Only commands and options that both have are used.
+    """
+
+    def __init__(
+        self, program: str, peer: Peer, home: Path, root: Path, host: str = "127.0.0.1"
+    ) -> None:
         self._root = root
         self._host = host
         self._gui, self._port = free_port(), free_port()
         self._key = "bench"
-        command = ["syncthing", "generate", f"--home={home}", "--no-default-folder"]
-        subprocess.run(command, check=True, **QUIET)
-        shown = subprocess.run(
-            ["syncthing", "serve", f"--home={home}", "--device-id"],
-            check=True,
-            capture_output=True,
-            text=True,
-        )
-        self.device = shown.stdout.strip()
-        (root / ".stfolder").mkdir()
-        flags = [f"--gui-address=127.0.0.1:{self._gui}", f"--gui-apikey={self._key}"]
+        syncthing = executable(program)
         quiet = {"STNOUPGRADE": "1", "STNODEFAULTFOLDER": "1"}
-        self._write_options(home / "config.xml")
+        command = [syncthing, "generate", f"--home={home}"]
+        subprocess.run(command, env=os.environ | quiet, check=True, **QUIET)
+        config = ET.parse(home / "config.xml")  # noqa: S314 - Syncthing has just written it
+        (self.device,) = (device.attrib["id"] for device in config.findall("device"))
+        self._set_options(config)
+        config.write(home / "config.xml")
+        (root / ".stfolder").mkdir(exist_ok=True)
+        flags = [f"--gui-address=127.0.0.1:{self._gui}", f"--gui-apikey={self._key}"]
         self._pid = peer.serve(
-            "syncthing", "serve", f"--home={home}", "--no-browser", "--no-restart", *flags, **quiet
+            syncthing, "serve", f"--home={home}", "--no-browser", "--no-restart", *flags, **quiet
         )
         wait_for(self._gui)
 
-    def _write_options(self, config: Path) -> None:
+    def _set_options(self, config: ET.ElementTree) -> None:
         """Set the options before the first start, so that the daemon never calls another host."""
         options = {
             "listenAddress": self.address,
@@ -206,13 +214,12 @@ class SyncthingDaemon:
             "natEnabled": "false",
             "crashReportingEnabled": "false",
             "urAccepted": "-1",
+            "autoUpgradeIntervalH": "0",
             "reconnectionIntervalS": "1",
         }
-        tree = ET.parse(config)  # noqa: S314 - Syncthing has just written it
         for name, value in options.items():
-            (element,) = tree.findall(f"options/{name}")
+            (element,) = config.findall(f"options/{name}")
             element.text = value
-        tree.write(config)
 
     def worker_pid(self) -> int:
         """Return the id of the process that does the work, which a monitor process has started."""
@@ -243,10 +250,14 @@ class SyncthingDaemon:
             "type": "sendreceive",
             "devices": [{"deviceID": side.device} for side in (self, *others)],
             "fsWatcherEnabled": False,
-            "fsWatcherDelayS": 1,
             "rescanIntervalS": 3600,
         }
         self.ask("PUT", "/rest/config/folders/work", folder)
+
+    def watch(self, delay_s: int) -> None:
+        """Watch the folder. A PATCH resets the delay to its default unless it includes it."""
+        watcher = {"fsWatcherEnabled": True, "fsWatcherDelayS": delay_s}
+        self.ask("PATCH", "/rest/config/folders/work", watcher)
 
     def ask(self, method: str, path: str, body: object = None) -> Any:  # JSON
         connection = http.client.HTTPConnection("127.0.0.1", self._gui, timeout=600)
@@ -260,19 +271,14 @@ class SyncthingDaemon:
         return json.loads(text) if text.strip().startswith((b"{", b"[")) else None
 
 
-TOOLS: dict[str, type[Peer]] = {
+TOOLS: dict[str, Callable[[Path, Path, Path], Peer]] = {
     "rsync": Rsync,
     "rsync-fsync": DurableRsync,
     "unison": Unison,
     "rclone": Rclone,
     "rclone-local": RcloneLocal,
-    "syncthing": Syncthing,
+    **{program: partial(Syncthing, program) for program in SYNCTHINGS},
 }
-
-
-def missing() -> list[str]:
-    """The programs that are not installed."""
-    return [name for name in TOOLS if shutil.which(name.partition("-")[0]) is None]
 
 
 def wait_for(port: int) -> None:

@@ -5,7 +5,8 @@
 Each is a host of its own, in a network namespace with no route out, so this requires root. The
 times count from the moment at which the album is moved into the sender's folder. Syncthing is
 measured twice: once it is told to scan, and once its watcher waits for its default of 10 s.
-`--rows` gives the lines in Mbit/s.
+Each row reports the Syncthing that delivers the last photo sooner. `--rows` gives the lines in
+Mbit/s.
 """
 
 import os
@@ -16,13 +17,13 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
 from itertools import product
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks import folder, recording
+from benchmarks import folder, programs, recording
 from benchmarks.comparison_workloads import GROUPS
 from benchmarks.measuring import Figures, WrongError, wait_until
 from benchmarks.other_tools import Peer, SyncthingDaemon
@@ -30,6 +31,7 @@ from benchmarks.our_tools import TOP, until
 from tests.support.networks.network import Network, address, on_a_network
 from tests.support.nodes.processes import NodeProcess
 
+_OURS = "aeorsync"
 _NODE = 0
 _COMPUTERS = {"sender": 1, "receiver": 2}
 _USUAL_LINES = ("300", "1000")
@@ -38,6 +40,8 @@ _POLL_S = 0.02
 
 Announce = Callable[[], object]
 """Tells a tool that the album is in the sender's folder, unless the tool watches that folder."""
+Start = Callable[[Network, Path], AbstractContextManager[Announce]]
+"""Runs a tool on the hosts of a network, with its folders in a work directory."""
 
 
 class Arrival(NamedTuple):
@@ -63,14 +67,16 @@ def _aeorsync(network: Network, work: Path) -> Iterator[Announce]:
 
 
 @contextmanager
-def _syncthing(network: Network, work: Path, *, is_watching: bool) -> Iterator[Announce]:
+def _syncthing(
+    program: str, network: Network, work: Path, *, is_watching: bool
+) -> Iterator[Announce]:
     with Peer(work, work / "sender", work / "receiver") as owner:
         daemons = {}
         for name, host in _COMPUTERS.items():
             (work / name).mkdir()
             with network.at(host):
                 home = work / f"{name}.home"
-                daemons[host] = SyncthingDaemon(owner, home, work / name, address(host))
+                daemons[host] = SyncthingDaemon(program, owner, home, work / name, address(host))
         for host, daemon in daemons.items():
             with network.at(host):
                 daemon.meet(*(other for other in daemons.values() if other is not daemon))
@@ -82,8 +88,7 @@ def _syncthing(network: Network, work: Path, *, is_watching: bool) -> Iterator[A
 
         with network.at(_COMPUTERS["sender"]), ThreadPoolExecutor(1) as thread:
             if is_watching:
-                watcher = {"fsWatcherEnabled": True, "fsWatcherDelayS": _SYNCTHING_WATCHER_DELAY_S}
-                sender.ask("PATCH", "/rest/config/folders/work", watcher)
+                sender.watch(_SYNCTHING_WATCHER_DELAY_S)
             wait_until(sender.count_connections)
             time.sleep(2)  # for the first scan and the exchange of the empty indexes
             # The request returns only after the scan, when the first photos are on their way.
@@ -93,25 +98,26 @@ def _syncthing(network: Network, work: Path, *, is_watching: bool) -> Iterator[A
                 request.result()
 
 
-TOOLS = {
-    "aeorsync": _aeorsync,
-    "Syncthing, told to scan": partial(_syncthing, is_watching=False),
-    "Syncthing, watching": partial(_syncthing, is_watching=True),
-}
+def _tools(syncthings: list[str]) -> Iterator[tuple[str, str, Start]]:
+    """Yield the name in the table, the program and the start function of each tool."""
+    yield _OURS, _OURS, _aeorsync
+    for name in syncthings:
+        yield "Syncthing, told to scan", name, partial(_syncthing, name, is_watching=False)
+        yield "Syncthing, watching", name, partial(_syncthing, name, is_watching=True)
 
 
-def _time_album(network: Network, work: Path, tool: str, album: Path) -> Arrival:
+def _time_album(network: Network, work: Path, program: str, start: Start, album: Path) -> Arrival:
     sent, received = work / "sender" / album.name, work / "receiver" / album.name
     copies = [received / photo.name for photo in album.iterdir()]
     work.mkdir()
-    with TOOLS[tool](network, work) as announce:
+    with start(network, work) as announce:
         folder.settled(GROUPS["photos"].room)
         album.rename(sent)
         announce()
         first_s = until(lambda: any(map(Path.exists, copies)), _POLL_S)
         rest_s = _time_until_all_exist(copies)
         if not folder.same(sent, received):
-            raise WrongError(f"{tool} delivered other bytes than those of the album")
+            raise WrongError(f"{program} delivered other bytes than those of the album")
     sent.rename(album)
     shutil.rmtree(work)
     return Arrival(first_s, first_s + rest_s)
@@ -127,28 +133,34 @@ def bench_photos(work: Path, figures: Figures) -> None:
         print("  skipped: network namespaces require root", file=sys.stderr)
         return
     wanted = figures.wanted
-    has_syncthing = wanted.includes("syncthing") and shutil.which("syncthing")
-    tools = list(TOOLS) if has_syncthing else ["aeorsync"]
+    syncthings = programs.prepare_syncthings(figures)
     lines = [int(row) for row in wanted.rows or _USUAL_LINES]
     album = work / "album"
     GROUPS["photos"].make(album)
-    arrivals: dict[tuple[int, str], list[Arrival]] = defaultdict(list)
+    arrivals: dict[str, dict[str, list[Arrival]]] = defaultdict(lambda: defaultdict(list))
     with on_a_network(1 + len(_COMPUTERS)) as network:
         for _, mbit_per_s in product(range(wanted.rounds), lines):
             bytes_per_s = mbit_per_s * 1_000_000 // 8
             for host in _COMPUTERS.values():
                 network.limit(host, bytes_per_s, bytes_per_s)
-            for tool in tools:
-                arrival = _time_album(network, work / "photos", tool, album)
-                arrivals[mbit_per_s, tool].append(arrival)
-                print(f"  {mbit_per_s} Mbit/s, {tool}: {arrival}", file=sys.stderr)
+            for tool, program, start in _tools(syncthings):
+                row = f"{mbit_per_s} Mbit/s, {tool}"
+                arrival = _time_album(network, work / "photos", program, start, album)
+                arrivals[row][program].append(arrival)
+                print(f"  {row} ({program}): {arrival}", file=sys.stderr)
     _report(arrivals, figures)
 
 
-def _report(arrivals: dict[tuple[int, str], list[Arrival]], figures: Figures) -> None:
+def _report(arrivals: dict[str, dict[str, list[Arrival]]], figures: Figures) -> None:
     rows = []
-    for (mbit_per_s, tool), rounds in arrivals.items():
-        cells = [f"{mbit_per_s} Mbit/s, {tool}"]
+    for row, by_program in arrivals.items():
+        if _OURS in by_program:
+            rounds = by_program[_OURS]
+        else:
+            rounds = programs.faster_syncthing(
+                row, by_program, lambda rounds: [one.last_s for one in rounds], figures
+            )
+        cells = [row]
         for photo, seconds in zip(("first", "last"), zip(*rounds, strict=True), strict=True):
             median, fastest, slowest = statistics.median(seconds), min(seconds), max(seconds)
             name = f"{cells[0]}: {photo} photo"

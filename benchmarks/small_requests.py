@@ -4,13 +4,11 @@ The servers alternate within each round, so that a change in the machine's speed
 """
 
 import contextlib
-import shutil
 import statistics
-import sys
 from collections import defaultdict
 from pathlib import Path
 
-from benchmarks import measuring, web_servers
+from benchmarks import measuring, programs, web_servers
 from benchmarks.arithmetic import Samples, ratio
 from benchmarks.growth import path_of, seed
 from benchmarks.load import Served, drive
@@ -48,10 +46,8 @@ def add_row(
 
 def bench_small_requests(folder: Path, figures: Figures) -> None:
     """Compare a node with a bare Starlette route and with `rclone serve http`."""
-    if missing := [name for name in ("wrk", "rclone") if shutil.which(name) is None]:
-        note = f"{' and '.join(missing)} must be installed: small requests are not measured"
-        print(f"  {note}", file=sys.stderr)
-        figures.tables.append(f"- {note}")
+    if not all(programs.prepare(name, figures) for name in ("wrk", "rclone")):
+        figures.note("Small requests are not measured")
         return
     count, root = measuring.scaled(FILES), folder / "small-site"
     (root / "wide").mkdir(parents=True)

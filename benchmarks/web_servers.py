@@ -7,15 +7,15 @@ lacks a required feature, is skipped and reported.
 import contextlib
 import os
 import re
-import shutil
 import subprocess
 import sys
 import time
 from dataclasses import dataclass
 from pathlib import Path
 
-from benchmarks.measuring import NodeProcess, process_seconds
-from benchmarks.other_tools import QUIET, wait_for
+from benchmarks import programs
+from benchmarks.measuring import Figures, NodeProcess, process_seconds
+from benchmarks.other_tools import QUIET, RCLONE, wait_for
 from tests.support.loopback.ports import free_port
 
 NGINX = """
@@ -124,25 +124,21 @@ def nginx(stack: contextlib.ExitStack, work: Path, root: Path, workers: int) -> 
 def rclone(stack: contextlib.ExitStack, root: Path, kind: str) -> Site:
     """`rclone serve http` or `webdav`."""
     port = free_port()
-    pid = _serve(stack, "rclone", "serve", kind, "--addr", f"127.0.0.1:{port}", str(root))
+    pid = _serve(stack, str(RCLONE), "serve", kind, "--addr", f"127.0.0.1:{port}", str(root))
     wait_for(port)
     return Site(f"rclone {kind}", f"http://127.0.0.1:{port}", writes=kind == "webdav", pid=pid)
 
 
-def others(stack: contextlib.ExitStack, work: Path, root: Path) -> tuple[list[Site], list[str]]:
-    """All other servers that are installed, and what is to be told of those that are not."""
-    sites, notes = [], []
-    if shutil.which("nginx"):
+def others(stack: contextlib.ExitStack, work: Path, root: Path, figures: Figures) -> list[Site]:
+    """Start all other servers that are installed."""
+    sites = []
+    if programs.prepare("nginx", figures):
         sites += [nginx(stack, work / f"nginx{count}", root, count) for count in (1, 2)]
         if not sites[0].writes:
-            notes.append("nginx has no module for PUT: its writes are not measured")
-    else:
-        notes.append("nginx is not installed: left out")
-    if shutil.which("rclone"):
+            figures.note("nginx has no module for PUT: its writes are not measured")
+    if programs.prepare("rclone", figures):
         sites += [rclone(stack, root, kind) for kind in ("http", "webdav")]
-    else:
-        notes.append("rclone is not installed: left out")
-    return sites, notes
+    return sites
 
 
 def _said(*command: str) -> str:
