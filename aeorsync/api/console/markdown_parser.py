@@ -95,6 +95,8 @@ class _Parser(MarkdownIt):
         return False
 
     def _before_inline(self, state: StateInline, _silent: bool) -> bool:  # noqa: FBT001
+        # Beyond its own limit, the library silently shows references as text. Ours refuses.
+        state.env.pop("referenceBudget", None)
         self._report(len(state.tokens))
         return False
 

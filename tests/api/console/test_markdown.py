@@ -47,6 +47,12 @@ def test_markdown_that_would_expand_too_much_is_refused_and_not_truncated(text: 
         render(text)
 
 
+def test_every_use_of_a_long_reference_is_a_link() -> None:
+    url = "x" * 20_000
+    [paragraph] = render(f"[a]: {url}\n\n" + "[a] ![a] " * 20)
+    assert [child.target for child in paragraph.children if child != " "] == [url] * 40
+
+
 def test_markdown_stops_when_its_processor_time_is_used_up(
     common: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
