@@ -88,7 +88,7 @@ HOSTILE = {
     "deep.toml": "a = " + "[" * 99_999,
     "dotted.toml": "a." * 99_999 + "a = 1",
     "short rows.md": ("|a" * 500 + "\n" + "|-" * 500 + "\n" + "x\n" * 120 + "\n") * 50,
-    "quotes.md": "> ```\nlazy\n" * 5000,
+    "quotes.md": "> ```\nlazy\n" * 50_000,
 }
 
 
