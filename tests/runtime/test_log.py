@@ -1,12 +1,13 @@
 import io
 import json
 import logging
+import re
 from collections.abc import Iterator
 from typing import Literal
 
 import pytest
 import structlog
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from aeorsync.runtime import log
@@ -14,6 +15,8 @@ from aeorsync.runtime.redact import DEPTH_MAX, MASK, TEXT_MAX, redact, redact_va
 
 KEY = "aeor_k_0123456789abcdef_" + "0f" * 32
 JWT = "eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiIwIn0.c2lnbmF0dXJl"
+EMOJI = re.compile("[\U0001f900-\U0001faff]|(?<=[^\0-\u218f])\u200d(?=[^\0-\u218f])")
+"""Emoji that Python does not know yet, and joiners between symbols, are shown on purpose."""
 
 
 LogFormat = Literal["pretty", "json"]
@@ -69,8 +72,9 @@ def test_text_is_masked_and_escaped(text: str, shown: str) -> None:
 
 
 @given(st.text())
+@example("\U0001faf9\u200d\U0001faf9")
 def test_a_shown_text_is_always_one_printable_line(text: str) -> None:
-    assert redact(text).isprintable()
+    assert EMOJI.sub("", redact(text)).isprintable()
 
 
 @given(before=st.text(), after=st.text())
