@@ -24,6 +24,8 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
 @pytest.fixture
 def disk(tmp_path: Path) -> Iterator[SmallDisk]:
     made = SmallDisk(tmp_path / "disk")
+    if not made.is_mounted:  # a limit on file sizes would also stop the log that the tests read
+        pytest.skip("needs permission to mount")
     yield made
     made.close()
 
@@ -84,8 +86,7 @@ def goes_on(folder: Folder, fill: Callable[[], None], empty: Callable[[], None])
 def test_sync_recovers_automatically_from_a_full_folder_disk(
     node: NodeProcess, disk: SmallDisk, tmp_path: Path
 ) -> None:
-    place = disk.folder if disk.is_mounted else tmp_path
-    folder = Folder(node, place, "full")
+    folder = Folder(node, disk.folder, "full")
     folder.process.state = tmp_path / "state"
     folder.process.environment["XDG_STATE_HOME"] = str(tmp_path / "state")
     process = folder.process
@@ -105,8 +106,6 @@ def test_sync_recovers_automatically_from_a_full_state_disk(
 def test_large_file_that_does_not_fit_leaves_space_for_smaller_ones(
     node: NodeProcess, disk: SmallDisk, tmp_path: Path
 ) -> None:
-    if not disk.is_mounted:
-        pytest.skip("needs permission to mount")
     folder = Folder(node, disk.folder, "film")
     folder.process.environment["XDG_STATE_HOME"] = str(tmp_path / "state")
     folder.put(1, 12_000_000)

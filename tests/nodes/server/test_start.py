@@ -95,7 +95,8 @@ def test_a_folder_with_other_files_and_a_file_are_left_alone(tmp_path: Path) -> 
 def test_a_folder_that_cannot_be_written_is_refused() -> None:
     # Not even root can create a folder in /proc.
     done = aeorsync(*start_command(Path("/proc/aeorsync"))[1:], code=Exit.DATA_UNUSABLE)
-    assert done.stderr.startswith("error: /proc/aeorsync cannot be")
+    refused = "/proc/aeorsync" if os.geteuid() == 0 else "/proc"
+    assert done.stderr.startswith(f"error: {refused} cannot be")
     assert len(done.stderr.splitlines()) == 1
 
 
