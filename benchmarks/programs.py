@@ -25,12 +25,15 @@ _INSTALLERS = {
 
 
 def executable(program: str) -> Path:
-    """Return the path of a program from conda-forge."""
+    """Return the path of a program from conda-forge. Both Syncthings are named ``syncthing``."""
     return ROOT / ".venv" / program / "bin" / program.rstrip("12")
 
 
 def prepare(program: str, figures: Figures) -> bool:
-    """Return whether a program can run. Notes why not, or its version if conda-forge has it."""
+    """Install a program if it comes from conda-forge, and return whether it can run.
+
+    Adds a note with the installed version, or with the reason why the program is left out.
+    """
     if program not in _INSTALLERS:
         is_installed = shutil.which(program) is not None
         if not is_installed:

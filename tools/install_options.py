@@ -59,7 +59,7 @@ def named_paths(arguments: Sequence[str]) -> Iterator[Path]:
 def paths_beyond_the_core(arguments: Sequence[str]) -> list[Path]:
     """Return the files and folders that the options of `selection` add to the core."""
     parser = ArgumentParser(add_help=False, allow_abbrev=False)
-    parser.add_argument("--all", "--landing", action="store_true")
+    parser.add_argument("--all", "--landing", action="store_true")  # both reach every directory
     parser.add_argument("--changed", nargs="?", const="HEAD")
     options, _ = parser.parse_known_args(arguments)
     if options.all:

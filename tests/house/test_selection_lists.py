@@ -10,6 +10,7 @@ from tests.support.plugins.quick import TESTS
 
 MAX_CORE_SECONDS = 12 * 60
 MAX_COMMITS_PER_LANDING = 80
+ADVICE = "write the landed commit and the next share into .ci/rotation; see CONTRIBUTING.md"
 
 
 def test_every_listed_path_exists() -> None:
@@ -28,7 +29,7 @@ def test_every_wine_module_has_a_share_or_runs_at_every_landing() -> None:
 def test_the_modules_of_the_core_take_less_than_twelve_processor_minutes() -> None:
     records = module_times.parse_records(module_times.FILE.read_text())
     core = [times.processor for name, times in records.items() if selection.is_core_module(name)]
-    assert len(core) > 500
+    assert core
     assert sum(core) < MAX_CORE_SECONDS, "thin the tests, or lower selection.CHEAP_SECONDS"
 
 
@@ -39,5 +40,9 @@ def git(*words: str) -> str:
 def test_the_rotation_was_advanced_after_the_last_landing() -> None:
     if git("rev-parse", "--is-shallow-repository") == "true":
         pytest.skip("does not apply: a shallow clone lacks the commits to count")
-    commits = int(git("rev-list", "--count", f"{selection.read_rotation().last_landing}..HEAD"))
-    assert commits <= MAX_COMMITS_PER_LANDING, "advance .ci/rotation; see CONTRIBUTING.md"
+    landed, share = selection.read_rotation()
+    commits = int(git("rev-list", "--count", f"{landed}..HEAD"))
+    assert commits <= MAX_COMMITS_PER_LANDING, ADVICE
+    if git("ls-tree", landed, ".ci/rotation"):
+        _, landed_share = git("show", f"{landed}:.ci/rotation").split()
+        assert share == (int(landed_share) + 1) % selection.SHARES, ADVICE

@@ -20,6 +20,12 @@ def double(number):
 def four():
     return double(2)
 
+@pytest.fixture(autouse=True)
+def _always():
+    yield "always"
+
+pytestmark = pytest.mark.timeout(10)
+
 def test_alone():
     assert 1 < 2
 
@@ -30,6 +36,7 @@ def test_with_fixture(four):
 async def test_cases(case):
     assert case
 
+@pytest.mark.usefixtures("four")
 class TestGroup:
     def test_member(self):
         assert "member"
@@ -56,7 +63,9 @@ def changed_tests(clone: Path, module: str = "test_a.py", commit: str = "HEAD") 
     ("old", "new", "expected"),
     [
         ("1 < 2", "1 < 3", ["test_alone"]),
-        ("2 * number", "number + number", ["test_with_fixture"]),
+        ("2 * number", "number + number", ["test_with_fixture", "TestGroup::test_member"]),
+        ('"always"', "None", list(TESTS)),
+        ("timeout(10)", "timeout(20)", list(TESTS)),
         ("[1, 2]", "[1, 2]\nCASES += [3]", ["test_cases[saved]"]),
         ('"member"', '"other"', ["TestGroup::test_member"]),
         ("1 < 2", "(1 < 2)  # a remark", []),

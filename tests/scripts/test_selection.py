@@ -11,7 +11,7 @@ import pytest
 from tests.support.checkout import ROOT
 from tests.support.folders.git import git
 from tests.support.messages import assert_mentions
-from tests.support.plugins.selection import directories_for
+from tests.support.plugins.selection import directories_for, share_of
 from tools.install_options import install_options
 
 MANY = "import pytest\n@pytest.mark.parametrize('n', range(40))\ndef test_many(n): pass\n"
@@ -102,15 +102,21 @@ def test_all_and_a_path_defer_nothing(clone: Path, options: list[str], expected:
     assert "Deferred" not in output
 
 
-def test_four_landings_run_every_test_and_repeat_only_the_fixed_ones(clone: Path) -> None:
-    fixed, shares = CORE | {ACCESS}, []
+def test_four_landings_run_each_rotating_test_exactly_once(clone: Path) -> None:
+    always, shares = CORE | {ACCESS}, []
     for share in range(4):
         (clone / ".ci/rotation").write_text(f"HEAD {share}\n")
         passed, output = run(clone, "--landing")
-        assert fixed < passed
+        assert always < passed
         assert_mentions(output, f"Deferred {len(EVERY_TEST - passed)} tests", ".ci/run --all")
-        shares += passed - fixed
-    assert sorted(shares) == sorted(EVERY_TEST - fixed)
+        shares += passed - always
+    assert sorted(shares) == sorted(EVERY_TEST - always)
+
+
+def test_a_moved_module_keeps_the_shares_of_its_tests() -> None:
+    assert [
+        name for name in SLOW if share_of(f"tests/a/{name}") != share_of(f"tests/b/{name}")
+    ] == []
 
 
 def test_a_landing_runs_a_changed_test_in_every_share(clone: Path) -> None:

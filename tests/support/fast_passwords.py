@@ -1,4 +1,7 @@
-"""Gives password hashes the least memory, since a real one takes a tenth of a second."""
+"""Gives password hashes the least memory, since a real one takes a tenth of a second.
+
+pytest and the fork server call `apply`. A process that is started with exec keeps the real cost.
+"""
 
 from nacl.pwhash import argon2id
 

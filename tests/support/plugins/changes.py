@@ -26,7 +26,7 @@ class Changes:
     cases: frozenset[tuple[PurePosixPath, str]] = frozenset()
 
     def has_test(self, test_id: str) -> bool:
-        """Return whether a test has changed, or is named after a changed file below its module."""
+        """Return whether a test has changed, or is named after a changed file in its directory."""
         name, _, parameters = test_id.partition("[")
         module, definition, *_ = name.split("::")
         return (module, definition) in self.definitions or any(
@@ -91,7 +91,12 @@ def changed_definitions(before: str, now: str) -> set[str]:
     uses = {name: _used_names(code) for name, code in new.items()}
     while users := {name for name in uses.keys() - changed if uses[name] & changed}:
         changed |= users
-    return changed
+    return set(new) if any(_applies_to_all_tests(name, new[name]) for name in changed) else changed
+
+
+def _applies_to_all_tests(name: str, code: ast.AST) -> bool:
+    keywords = {node.arg for node in ast.walk(code) if isinstance(node, ast.keyword)}
+    return name == "pytestmark" or "autouse" in keywords
 
 
 def _definitions(source: str) -> defaultdict[str, ast.Module]:
@@ -111,7 +116,10 @@ def _definitions(source: str) -> defaultdict[str, ast.Module]:
 
 
 def _used_names(code: ast.AST) -> set[str]:
-    """Return the variables in some code, and its parameters, because those name fixtures."""
-    nodes = list(ast.walk(code))
-    variables = {node.id for node in nodes if isinstance(node, ast.Name)}
-    return variables | {node.arg for node in nodes if isinstance(node, ast.arg)}
+    """Return the variables in some code, and its parameters and strings, which name fixtures."""
+    names = set()
+    for node in ast.walk(code):
+        match node:
+            case ast.Name(name) | ast.arg(name) | ast.Constant(str(name)):
+                names.add(name)
+    return names

@@ -25,7 +25,7 @@ from tests.support.plugins.changes import Changes, UnknownCommitError, changes_s
 from tools import mutants
 
 CHEAP_SECONDS: Final = 4
-"""A module is cheap if `module_times` has recorded at most this processor time for it."""
+"""A module is cheap if `module_times` has recorded at most this processor time, or none."""
 NEVER_CHEAP: Final = (
     "adapters/nextcloud/test_real_clients.py",
     "console",
@@ -59,7 +59,7 @@ LANDING: Final = (
     "storage",
     "windows/test_imports.py",
 )
-"""A fault that these tests find loses or exposes files, or is hard to trace afterwards."""
+"""These never rotate: they guard against lost or exposed files, or a slow decline in speed."""
 
 SHARES: Final = 4
 WINE_SHARES: Final = {
@@ -116,7 +116,7 @@ def _records() -> dict[str, module_times.Times]:
 
 @cache
 def is_core_module(module: str) -> bool:
-    """Return whether the core has all tests of a module. One without a record counts as cheap."""
+    """Return whether the core has all tests of a module."""
     if quick.is_collected(quick.TESTS / module) or module in CORE:
         return True
     record = _records().get(module)
@@ -137,8 +137,10 @@ def is_core(test_id: str) -> bool:
 
 
 def share_of(test_id: str) -> int:
-    """Return the share of a test. Each share samples nearly every module."""
-    return WINE_SHARES.get(_module_of(test_id), zlib.crc32(test_id.encode()) % SHARES)
+    """Return the share of a test, which stays the same if its module moves."""
+    module, _, name = test_id.partition("::")
+    key = f"{PurePosixPath(module).name}::{name}"
+    return WINE_SHARES.get(_module_of(test_id), zlib.crc32(key.encode()) % SHARES)
 
 
 def is_in_landing(test_id: str, share: int) -> bool:
