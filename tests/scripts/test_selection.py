@@ -28,8 +28,8 @@ FILES = {
     "tests/api/accounts/test_access.py": ONE,
     "tests/mount/test_fuse.py": ONE,
     "tests/module_times.txt": """
-        3.9 9.0 api/test_cheap.py
-        4.1 9.0 api/test_slow.py
+        2.4 9.0 api/test_cheap.py
+        2.6 9.0 api/test_slow.py
         9.0 9.0 api/accounts/test_access.py
         0.1 0.1 mount/test_fuse.py
     """,

@@ -24,7 +24,7 @@ from tests.support.plugins import module_times, quick
 from tests.support.plugins.changes import Changes, UnknownCommitError, changes_since
 from tools import mutants
 
-CHEAP_SECONDS: Final = 4
+CHEAP_SECONDS: Final = 2.5
 """A module is cheap if `module_times` has recorded at most this processor time, or none."""
 NEVER_CHEAP: Final = (
     "adapters/nextcloud/test_real_clients.py",
