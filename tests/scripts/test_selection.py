@@ -141,7 +141,16 @@ def test_changed_adds_the_directory_of_a_changed_package(clone: Path) -> None:
 
 def test_changed_refuses_an_unknown_commit(clone: Path) -> None:
     passed, output = run(clone, "--changed=mian", "-n", "2")
-    assert (passed, output.strip()) == (set(), "ERROR: --changed: this clone has no commit mian")
+    assert (passed, len(output.strip().splitlines())) == (set(), 1)
+    assert_mentions(output, "no commit mian")
+
+
+@pytest.mark.parametrize("text", ["", "HEAD", "HEAD x", "HEAD 4", "HEAD 1 2"])
+def test_a_landing_refuses_a_malformed_rotation(clone: Path, text: str) -> None:
+    (clone / ".ci/rotation").write_text(text)
+    passed, output = run(clone, "--landing", "-n", "2")
+    assert (passed, len(output.strip().splitlines())) == (set(), 1)
+    assert_mentions(output, ".ci/rotation", "0 to 3")
 
 
 @pytest.mark.parametrize(

@@ -97,8 +97,10 @@ class Rotation(NamedTuple):
 
 
 def read_rotation() -> Rotation:
-    commit, share = (ROOT / ".ci/rotation").read_text().split()
-    return Rotation(commit, int(share) % SHARES)
+    match (ROOT / ".ci/rotation").read_text().split():
+        case [commit, share] if share in map(str, range(SHARES)):
+            return Rotation(commit, int(share))
+    raise pytest.UsageError(f".ci/rotation must hold a commit and a share from 0 to {SHARES - 1}")
 
 
 def _module_of(test_id: str) -> str:
@@ -178,12 +180,18 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Refuse an unknown commit here, because an error in the workers would be a traceback."""
+    """Refuse bad input here, because an error in the workers would be a traceback."""
+    if config.getoption("landing"):
+        read_rotation()
     if commit := config.getoption("changed"):
         try:
             changes_since(commit, ROOT)
         except UnknownCommitError as error:
-            raise pytest.UsageError(f"--changed: {error}") from error
+            raise pytest.UsageError(f"--changed: {error}; write paths before --changed") from error
+
+
+def _names_paths(config: pytest.Config) -> bool:
+    return config.args_source == pytest.Config.ArgsSource.ARGS
 
 
 def _choose_rule(config: pytest.Config, summary: list[str]) -> Callable[[str], bool]:
@@ -207,14 +215,15 @@ def _choose_rule(config: pytest.Config, summary: list[str]) -> Callable[[str], b
         return lambda test: (
             is_core(test) or _is_below(_module_of(test), directories) or changes.has_test(test)
         )
-    names_paths = config.args_source == pytest.Config.ArgsSource.ARGS
-    return (lambda _: True) if names_paths else is_core
+    return (lambda _: True) if _names_paths(config) else is_core
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     summary = config.stash[_SUMMARY] = []
     is_selected = _choose_rule(config, summary)
+    if summary and _names_paths(config):
+        summary.append("Only the given paths were searched for them.")
     kept = [item for item in items if is_selected(item.nodeid)]
     if deferred := len(items) - len(kept):
         command = ".ci/run --all" if config.getoption("landing") else "./scripts/test --all"
