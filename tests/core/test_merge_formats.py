@@ -98,6 +98,12 @@ def test_a_file_that_would_be_expensive_to_parse_is_refused(path):
     assert result is Refusal.TOO_COMPLEX
 
 
+def test_thousands_of_quotes_with_lazy_lines_still_merge():
+    text = "> ```\nlazy\n" * 5000 + "\n \n%s  \n%s"
+    result, both = merge_insertions("quotes.md", text, "\t\n", "\t \n")
+    assert result == both
+
+
 def test_yaml_aliases_are_not_expanded():
     aliases = "".join(f"a{n + 1}: &a{n + 1} [{f'*a{n}, ' * 10}]\n" for n in range(30))
     result, both = merge_insertions("a.yaml", f"%sa0: &a0 x\n{aliases}%s", "b: 1\n", "c: 1\n")

@@ -15,7 +15,8 @@ from aeorsync.runtime.redact import DEPTH_MAX, MASK, TEXT_MAX, redact, redact_va
 
 KEY = "aeor_k_0123456789abcdef_" + "0f" * 32
 JWT = "eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiIwIn0.c2lnbmF0dXJl"
-EMOJI = re.compile("[\U0001f900-\U0001faff]|(?<=[^\0-\u218f])\u200d(?=[^\0-\u218f])")
+SYMBOLS = "\u2190-\u21ff\u2600-\u27bf\u2b00-\u2bff\U0001f300-\U0001faff"
+EMOJI = re.compile(f"[\U0001f900-\U0001faff]|(?<=[{SYMBOLS}\ufe0f])\u200d(?=[{SYMBOLS}])")
 """Emoji that Python does not know yet, and joiners between symbols, are shown on purpose."""
 
 
