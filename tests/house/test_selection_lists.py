@@ -1,10 +1,9 @@
 """The lists of `tests.support.plugins.selection` are complete, and its limits hold."""
 
-import subprocess
-
 import pytest
 
 from tests.support.checkout import ROOT
+from tests.support.folders.git import git
 from tests.support.plugins import module_times, selection
 from tests.support.plugins.quick import TESTS
 
@@ -27,22 +26,18 @@ def test_every_wine_module_has_a_share_or_runs_at_every_landing() -> None:
 
 
 def test_the_modules_of_the_core_take_less_than_twelve_processor_minutes() -> None:
-    records = module_times.parse_records(module_times.FILE.read_text())
+    records = module_times.read_records()
     core = [times.processor for name, times in records.items() if selection.is_core_module(name)]
     assert core
     assert sum(core) < MAX_CORE_SECONDS, "thin the tests, or lower selection.CHEAP_SECONDS"
 
 
-def git(*words: str) -> str:
-    return subprocess.check_output(["git", *words], cwd=ROOT, text=True).strip()
-
-
 def test_the_rotation_was_advanced_after_the_last_landing() -> None:
-    if git("rev-parse", "--is-shallow-repository") == "true":
+    if git(ROOT, "rev-parse --is-shallow-repository").strip() == "true":
         pytest.skip("does not apply: a shallow clone lacks the commits to count")
     landed, share = selection.read_rotation()
-    commits = int(git("rev-list", "--count", f"{landed}..HEAD"))
+    commits = int(git(ROOT, "rev-list --count", f"{landed}..HEAD"))
     assert commits <= MAX_COMMITS_PER_LANDING, ADVICE
-    if git("ls-tree", landed, ".ci/rotation"):
-        _, landed_share = git("show", f"{landed}:.ci/rotation").split()
+    if git(ROOT, "ls-tree", landed, ".ci/rotation"):
+        _, landed_share = git(ROOT, "show", f"{landed}:.ci/rotation").split()
         assert share == (int(landed_share) + 1) % selection.SHARES, ADVICE

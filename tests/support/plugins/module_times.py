@@ -22,6 +22,7 @@ import time
 from collections import defaultdict
 from collections.abc import Generator, Iterable, Mapping
 from contextlib import suppress
+from functools import cache
 from pathlib import Path, PurePosixPath
 from typing import Any, Final, NamedTuple
 
@@ -126,6 +127,12 @@ def _read_file() -> str:
             return file.read()
     except OSError:
         return ""
+
+
+@cache
+def read_records() -> dict[str, Times]:
+    """Return the recorded times, by module."""
+    return parse_records(_read_file())
 
 
 def _module_name(path: Path) -> str:

@@ -112,16 +112,11 @@ def _is_below(path: str, others: Iterable[str]) -> bool:
 
 
 @cache
-def _records() -> dict[str, module_times.Times]:
-    return module_times.parse_records(module_times.FILE.read_text())
-
-
-@cache
 def is_core_module(module: str) -> bool:
     """Return whether the core has all tests of a module."""
     if quick.is_collected(quick.TESTS / module) or module in CORE:
         return True
-    record = _records().get(module)
+    record = module_times.read_records().get(module)
     is_cheap = record is None or record.processor <= CHEAP_SECONDS
     return is_cheap and not _is_below(module, NEVER_CHEAP)
 
@@ -181,6 +176,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Refuse bad input here, because an error in the workers would be a traceback."""
+    if hasattr(config, "workerinput"):
+        return
     if config.getoption("landing"):
         read_rotation()
     if commit := config.getoption("changed"):
