@@ -9,8 +9,6 @@ This package also exports the types that the clients accept, return and raise. T
 `aeorsync.client.public`.
 """
 
-import sys
-
 TYPE_CHECKING = False  # importing `typing` would double the time of `aeorsync --version`
 if TYPE_CHECKING:
     from aeorsync.client import public
@@ -35,18 +33,3 @@ def __getattr__(name: str) -> object:
     if name in public.__all__:
         return getattr(public, name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-
-
-class _Moved:
-    """An import finder of last resort, for the module paths of earlier releases."""
-
-    @staticmethod
-    def find_spec(name: str, _path: object = None, _target: object = None) -> object:
-        if not name.startswith("aeorsync."):
-            return None
-        from aeorsync.moved import find  # noqa: PLC0415
-
-        return find(name)
-
-
-sys.meta_path.append(_Moved)  # type: ignore[arg-type]  # its types would have to be loaded

@@ -7,8 +7,6 @@ status.
 
 from typing import Final
 
-from aeorsync.moved import add_released_names
-
 DECODE_ERRORS: Final = (ValueError, OverflowError, RecursionError)
 """The exceptions that a decoder raises for malformed external input.
 
@@ -337,6 +335,3 @@ class StartupError(AeorError):
 
 class RetryableStartupError(StartupError):
     """The node cannot start yet, because a node to join, a volume or disk space is missing."""
-
-
-add_released_names(__name__)

@@ -1,6 +1,5 @@
 """The asynchronous client."""
 
-from abc import ABCMeta
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 
@@ -14,7 +13,7 @@ if TYPE_CHECKING:
     from aeorsync.client.private.folder import AsyncPrivateFolder
 
 
-class AsyncClient(BaseClient, metaclass=ABCMeta):
+class AsyncClient(BaseClient):
     """An asynchronous client for one server, bound to one event loop.
 
     Methods raise the exceptions in `aeorsync.errors`, for example `NotFoundError` if a path does
@@ -86,8 +85,6 @@ class AsyncClient(BaseClient, metaclass=ABCMeta):
         """
         from aeorsync.client.private import folder, vault  # noqa: PLC0415  # loads the ciphers
 
-        # Programs written for earlier releases may test a folder with ``isinstance``.
-        AsyncClient.register(folder.AsyncPrivateFolder)
         key, _ = await vault.unlock(self, parse(path), passphrase)
         return folder.AsyncPrivateFolder(self, parse(path), key)
 

@@ -9,7 +9,6 @@ from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
-from aeorsync.moved import add_released_names
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 
 
@@ -82,6 +81,3 @@ def _retrieve_exception(task: asyncio.Task[Any]) -> None:
 
 async def _next_batch[T](batches: AsyncGenerator[Sequence[T]]) -> Sequence[T] | None:
     return await anext(batches, None)
-
-
-add_released_names(__name__)

@@ -40,7 +40,6 @@ from aeorsync.errors import (
     TooLargeError,
     UnavailableError,
 )
-from aeorsync.moved import add_released_names
 from aeorsync.remote.address_cache import Roaming
 from aeorsync.remote.authority_file import load_client_trust
 from aeorsync.remote.bandwidth import BandwidthLimit, LimitedConnection
@@ -390,6 +389,3 @@ def format_query(query: Query) -> str:
 
 def _format_value(value: str | int | bool) -> str:  # noqa: FBT001
     return str(value).lower() if isinstance(value, bool) else str(value)
-
-
-add_released_names(__name__)

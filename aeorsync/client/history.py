@@ -19,7 +19,6 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.client.model import DIRECTORY, FILE, HistoryRow, RetainedVersion, Version
-from aeorsync.moved import add_released_names
 
 _KINDS: Final = {FILE: "file", DIRECTORY: "directory"}
 
@@ -85,6 +84,3 @@ def _version_from_retained(one: RetainedVersion) -> Version:
         content_missing=one.content_missing is True,
         merged=one.merged is True,
     )
-
-
-add_released_names(__name__)

@@ -14,7 +14,6 @@ from typing import Any, Final, Literal
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.moved import add_released_names
 from aeorsync.wire.conflicts import Ancestor as Ancestor  # noqa: PLC0414  # public here
 from aeorsync.wire.conflicts import Author as Author  # noqa: PLC0414  # public here
 from aeorsync.wire.conflicts import ConflictVersion as ConflictVersion  # noqa: PLC0414  # public here
@@ -477,6 +476,3 @@ class SearchResults(msgspec.Struct, frozen=True):
 def to_json(value: object) -> Any:  # noqa: ANN401  # any JSON
     """Convert a value from this module, or a container of them, to plain JSON types."""
     return msgspec.to_builtins(value)
-
-
-add_released_names(__name__)

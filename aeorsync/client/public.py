@@ -124,8 +124,6 @@ __all__ = [
     "AsyncPrivateFolder",
     "Author",
     "BadRequestError",
-    "BesideCopy",
-    "Between",
     "BusyError",
     "Change",
     "Changes",
@@ -143,7 +141,6 @@ __all__ = [
     "CommitOrigin",
     "CommitReply",
     "CommitRequest",
-    "Committed",
     "CommittedPath",
     "ConfigReply",
     "Conflict",
@@ -151,7 +148,6 @@ __all__ = [
     "ConflictVersion",
     "Connection",
     "Consistency",
-    "Copied",
     "CopyResult",
     "CorruptError",
     "DeleteResult",
@@ -169,7 +165,6 @@ __all__ = [
     "Download",
     "Entry",
     "Event",
-    "FailedError",
     "FileAdded",
     "FolderAdded",
     "FolderMismatchError",
@@ -177,41 +172,32 @@ __all__ = [
     "ForgedEntry",
     "ForgedError",
     "Fork",
-    "Found",
-    "FullError",
-    "Held",
     "History",
     "HistoryRow",
     "HttpsExpectedError",
     "InlineChunk",
     "ItemCopy",
     "ItemLocation",
-    "Kept",
     "Key",
     "LinkAdded",
     "Loser",
     "Match",
-    "Moment",
-    "MomentChange",
     "NodeChangedError",
     "NotFoundError",
     "NotMergeableError",
     "OnConflict",
-    "OtherFolderError",
     "OverloadedError",
     "PassphraseError",
     "PathOnly",
     "PathTooLongError",
     "PieceResult",
     "PieceState",
-    "PlainError",
     "PointInTime",
     "PointInTimeChange",
     "PreconditionError",
     "PrivateFolder",
     "Progress",
     "PromoteResult",
-    "Promoted",
     "PublicLink",
     "QuorumError",
     "RateLimitedError",
@@ -219,17 +205,13 @@ __all__ = [
     "Reader",
     "RefusedUpload",
     "ResolveResult",
-    "Resolved",
     "ResponseTimeoutError",
     "RestoreResult",
-    "Restored",
     "RetainedVersion",
     "RevokedItem",
     "Roaming",
     "SavedConflictCopy",
     "SearchResults",
-    "SeenReply",
-    "SilentError",
     "Snapshot",
     "Snippet",
     "Sort",
@@ -241,18 +223,14 @@ __all__ = [
     "TimelineDetail",
     "TimelineEntry",
     "TimelineFile",
-    "TooDeepError",
     "TooLargeError",
     "TrashEntry",
     "TrashReply",
     "TrashRequest",
-    "Trashed",
-    "Unanswered",
     "UnauthorizedError",
     "UnavailableError",
     "UnconfirmedError",
     "UndeleteResult",
-    "Undeleted",
     "UnexpectedResponseError",
     "UnsearchedNode",
     "UntrustedError",
@@ -260,31 +238,5 @@ __all__ = [
     "Version",
     "VersionStatusReply",
     "WriteResult",
-    "Written",
     "to_json",
 ]
-
-# The names from earlier releases. They are assigned here so that type checkers see them too.
-BesideCopy = SavedConflictCopy
-Between = ValueRange
-Committed = CommittedPath
-Copied = CopyResult
-FailedError = UnexpectedResponseError
-Found = SearchResults
-FullError = DiskFullError
-Held = ClientVersion
-Kept = RetainedVersion
-Moment = PointInTime
-MomentChange = PointInTimeChange
-OtherFolderError = FolderMismatchError
-PlainError = HttpsExpectedError
-Promoted = PromoteResult
-Resolved = ResolveResult
-Restored = RestoreResult
-SeenReply = VersionStatusReply
-SilentError = ResponseTimeoutError
-TooDeepError = PathTooLongError
-Trashed = TrashEntry
-Unanswered = UnsearchedNode
-Undeleted = UndeleteResult
-Written = WriteResult

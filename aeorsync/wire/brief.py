@@ -22,7 +22,6 @@ from blake3 import blake3
 
 from aeorsync.core.encoders import encode_msgpack
 from aeorsync.core.versions import Vector
-from aeorsync.moved import add_released_names
 
 _DIGEST_SIZE = 8
 ROOT_PREFIX_DIGITS: Final = 16
@@ -75,6 +74,3 @@ def diff_query(same: StateDigest | None, along: bytes | None) -> str:
     if along is not None:
         parameters.append(f"along={along.hex()[:ROOT_PREFIX_DIGITS]}")
     return f"?{'&'.join(parameters)}" if parameters else ""
-
-
-add_released_names(__name__)

@@ -16,7 +16,6 @@ from enum import Enum
 from typing import Final
 
 from aeorsync.errors import BadRequestError
-from aeorsync.moved import add_released_names
 from aeorsync.wire.limits import KIB, MIB
 
 MAX_OUTPUT_SIZE: Final = 256 * KIB
@@ -138,6 +137,3 @@ class ZstdDecompressor:
         """Raise `BadRequestError` unless the stream ended with its frame."""
         if not self._frame.eof or self._frame.unused_data:
             raise BadRequestError("a compressed response was truncated, or has extra bytes")
-
-
-add_released_names(__name__)

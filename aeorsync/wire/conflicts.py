@@ -9,11 +9,9 @@ from typing import Literal
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.moved import add_released_names, schema_name
 from aeorsync.wire.bodies import RequestBody
 
 
-@schema_name("Side")
 class ConflictSide(msgspec.Struct, frozen=True):
     """One side of a conflict, in AeorDB's format. Deletions and folders have no hash.
 
@@ -124,7 +122,6 @@ class MergeCheck(msgspec.Struct, frozen=True):
     reason: str | None = None
 
 
-@schema_name("Meta")
 class ConflictDetails(msgspec.Struct, frozen=True, kw_only=True):
     """A conflict at one path.
 
@@ -155,7 +152,6 @@ class ConflictDetails(msgspec.Struct, frozen=True, kw_only=True):
     merge: MergeCheck | UnsetType = UNSET
 
 
-@schema_name("Kept")
 class RetainedVersion(msgspec.Struct, frozen=True, kw_only=True):
     """A replaced, deleted or discarded version, which is retained on all nodes.
 
@@ -206,7 +202,6 @@ class ConflictsReply(msgspec.Struct, frozen=True):
     next: str | None = None
 
 
-@schema_name("BesideCopy")
 class SavedConflictCopy(msgspec.Struct, frozen=True):
     """A conflict copy: a losing version that was saved as a file next to its path.
 
@@ -242,7 +237,6 @@ class PickRequest(RequestBody):
     by_policy: bool = False
 
 
-@schema_name("SettleRequest")
 class BulkResolveRequest(RequestBody, kw_only=True):
     """A request to resolve many conflicts (``pick``), or to reopen them (``undo``).
 
@@ -265,7 +259,6 @@ class BulkResolveRequest(RequestBody, kw_only=True):
     after: str | None = None
 
 
-@schema_name("Settled")
 class BulkResolveResult(msgspec.Struct, frozen=True, kw_only=True):
     """The result for one path of a bulk resolution.
 
@@ -292,7 +285,6 @@ class BulkResolveResult(msgspec.Struct, frozen=True, kw_only=True):
     copies: list[SavedConflictCopy] = []
 
 
-@schema_name("SettledReply")
 class BulkResolveReply(msgspec.Struct, frozen=True):
     """The results of a bulk resolution, one per path.
 
@@ -352,6 +344,3 @@ class DismissedReply(msgspec.Struct, frozen=True):
     path: str
     version: str
     kept: list[RetainedVersion] = []
-
-
-add_released_names(__name__)

@@ -5,7 +5,6 @@ from email.utils import format_datetime, parsedate_tz
 from functools import lru_cache
 
 from aeorsync.core.times import utc_datetime
-from aeorsync.moved import add_released_names
 
 MAX_DATE_LENGTH = 64  # characters
 
@@ -27,6 +26,3 @@ def parse_date(text: str) -> int | None:
         return int(datetime(*parts[:6], tzinfo=UTC).timestamp())
     except ValueError, OverflowError:
         return None
-
-
-add_released_names(__name__)

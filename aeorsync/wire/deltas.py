@@ -31,7 +31,6 @@ from aeorsync.core.chunks.delta_bases import MAX_BASES, ReplacedChunks
 from aeorsync.core.chunks.signature import check_signature
 from aeorsync.core.hashing import HASH_SIZE, parse_ids
 from aeorsync.errors import BadRequestError
-from aeorsync.moved import add_released_names
 from aeorsync.wire import framing
 from aeorsync.wire.limits import MAX_CHUNK
 
@@ -135,6 +134,3 @@ def encode_recipe(recipe: Delta) -> bytes:
 def parse_recipe(payload: bytes) -> Delta:
     """Return the recipe in the payload of a RECIPE frame."""
     return parse_delta(payload)
-
-
-add_released_names(__name__)

@@ -2,7 +2,6 @@
 
 from typing import Final
 
-from aeorsync.moved import add_released_names
 from aeorsync.wire.limits import KIB
 
 EVENT_KINDS: Final = (
@@ -44,6 +43,3 @@ AEORDB_ONLY_PREFIXES: Final = ("users_", "tokens_", "api_keys_")
 """The prefixes of further such types."""
 MAX_EVENT_LIST_SIZE: Final = 60 * KIB
 """Maximum size of the list in an event. Line-based readers often fail after 64 KiB."""
-
-
-add_released_names(__name__)

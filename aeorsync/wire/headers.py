@@ -25,7 +25,6 @@ from aeorsync.core.regexes import lazy_regex
 from aeorsync.core.times import NS_PER_MS
 from aeorsync.core.versions import clamp_mtime
 from aeorsync.errors import BadRangeError, BadRequestError
-from aeorsync.moved import add_released_names
 from aeorsync.wire.limits import MAX_ETAGS, MAX_HEADER
 
 MTIME = "X-AeorSync-Mtime"
@@ -268,6 +267,3 @@ def parse_path(text: str) -> TreePath:
         return parse(decode(text.encode("ascii")))
     except UnicodeEncodeError as error:
         raise BadRequestError("A path in a header must be percent-encoded.") from error
-
-
-add_released_names(__name__)

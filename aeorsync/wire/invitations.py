@@ -10,7 +10,6 @@ from uuid import UUID
 import msgspec
 
 from aeorsync.core.paths import ROOT, TreePath, to_names
-from aeorsync.moved import add_released_names, schema_name
 from aeorsync.wire.bodies import RequestBody
 
 MAX_DEVICE_KEYS: Final = 8
@@ -40,7 +39,6 @@ class HelloReply(msgspec.Struct, frozen=True):
     message: bytes
 
 
-@schema_name("TakeRequest")
 class RedeemRequest(RequestBody):
     """A request to redeem an invitation.
 
@@ -53,7 +51,6 @@ class RedeemRequest(RequestBody):
     sealed: bytes
 
 
-@schema_name("TakeReply")
 class RedeemReply(msgspec.Struct, frozen=True):
     """The credentials of a redeemed invitation.
 
@@ -97,6 +94,3 @@ class InvitationGrant(msgspec.Struct, frozen=True, kw_only=True):
 def local_folder_name(path: TreePath) -> str:
     """Return the local name for a server folder on other machines."""
     return to_names(path)[-1] if path != ROOT else "Files"
-
-
-add_released_names(__name__)

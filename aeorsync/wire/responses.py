@@ -9,8 +9,6 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.moved import add_released_names, schema_name
-
 _FILE: Final = 2
 
 
@@ -97,7 +95,6 @@ class PromoteResult(msgspec.Struct, frozen=True, kw_only=True):
     private: list[str] = []
 
 
-@schema_name("MomentChange")
 class PointInTimeChange(msgspec.Struct, frozen=True, kw_only=True):
     """A path that was different at a given point in time.
 
@@ -124,7 +121,6 @@ class PointInTimeChange(msgspec.Struct, frozen=True, kw_only=True):
     others: list[str] = []
 
 
-@schema_name("Unanswered")
 class UnsearchedNode(msgspec.Struct, frozen=True):
     """A node that did not take part in a search.
 
@@ -137,6 +133,3 @@ class UnsearchedNode(msgspec.Struct, frozen=True):
     node_id: int
     name: str | None
     reason: str
-
-
-add_released_names(__name__)

@@ -12,7 +12,6 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from aeorsync.core.hashing import parse_hash
-from aeorsync.moved import add_released_names, schema_name
 from aeorsync.wire.bodies import RequestBody
 
 MAX_TREE_NODES = 1_000
@@ -119,7 +118,6 @@ class RepairResult(msgspec.Struct, frozen=True, kw_only=True):
     error: str | UnsetType = UNSET
 
 
-@schema_name("PeerAside")
 class SkippedPeer(msgspec.Struct, frozen=True):
     """A peer that was skipped, with the reason."""
 
@@ -140,6 +138,3 @@ class RepairReply(msgspec.Struct, frozen=True, kw_only=True):
     results: list[RepairResult]
     skipped: list[SkippedPeer]
     root_hash: str
-
-
-add_released_names(__name__)

@@ -15,7 +15,6 @@ def public(kind: type) -> set[str]:
 
 def test_blocking_and_async_clients_have_the_same_methods() -> None:
     plumbing = {"is_private", "open_with_retries", "sleep_backoff", "with_same_connection"}
-    plumbing |= {"beside", "patiently_open", "rest"}  # their former names
     assert public(AsyncClient) - plumbing == public(Client)
     for name in public(Client) - {"address", "close", "private"}:
         ours, theirs = getattr(Client, name), getattr(AsyncClient, name)

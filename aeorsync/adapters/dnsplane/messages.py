@@ -21,7 +21,6 @@ from typing import Annotated, Final
 import msgspec
 
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
-from aeorsync.moved import add_released_names
 from aeorsync.wire.limits import MIB
 
 MAX_FRAME: Final = 64 * MIB
@@ -151,6 +150,3 @@ def parse_message(body: bytes) -> ClientMessage | None:
         return _decode(body) if _type_of(body).type in _CLIENT_MESSAGE_TYPES else None
     except DECODE_ERRORS as error:
         raise BadRequestError(f"this is not a message of the cluster port: {error}") from error
-
-
-add_released_names(__name__)

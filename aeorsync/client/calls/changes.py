@@ -3,7 +3,6 @@
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
 from aeorsync.errors import BadRequestError
-from aeorsync.moved import add_released_names
 from aeorsync.wire.sync import DiffReply
 
 
@@ -19,6 +18,3 @@ async def diff_pages(
         if not page.more:
             return
         cursor = page.root_hash
-
-
-add_released_names(__name__)

@@ -4,7 +4,6 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequenc
 from typing import Final
 
 from aeorsync.core.batches import batch_by_size
-from aeorsync.moved import add_released_names
 from aeorsync.wire import framing
 from aeorsync.wire.framing import Chunk, Kind
 from aeorsync.wire.limits import FRAME_MEMORY_OVERHEAD, KIB, MIB
@@ -70,6 +69,3 @@ async def stream_body(
         for piece in coalesce(frames(chunks)):
             yield piece
     yield END_FRAME
-
-
-add_released_names(__name__)

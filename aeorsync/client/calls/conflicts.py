@@ -3,7 +3,6 @@
 from aeorsync.client.call import BaseCalls, Call, Consistency, ItemsPage, url_path
 from aeorsync.client.model import Conflict, ResolveResult
 from aeorsync.errors import BadRequestError, NotFoundError
-from aeorsync.moved import add_released_names
 
 _Body = dict[str, str | None]
 _OLD_SERVER_ERRORS = (" has no version  to give up", "pick one version, or give one up, not both")
@@ -201,6 +200,3 @@ class ConflictCalls(BaseCalls):
 
 def _conflict_url(path: str) -> str:
     return url_path("/sync/conflicts", path)
-
-
-add_released_names(__name__)

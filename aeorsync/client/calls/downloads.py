@@ -34,7 +34,6 @@ from aeorsync.core.hashing import hasher, short_hash
 from aeorsync.core.modes import restrict_mode
 from aeorsync.core.versions import MAX_SIZE
 from aeorsync.errors import BadRequestError, BusyError, ConflictError, CorruptError
-from aeorsync.moved import add_released_names
 from aeorsync.runtime import blocking, durable
 from aeorsync.runtime.disk_reserve import fits_beside_reserve, no_space_error
 from aeorsync.runtime.system import files, locks
@@ -482,6 +481,3 @@ def _is_abandoned(name: str, directory: int) -> bool:
 
 def _exists_error(path: Path) -> ConflictError:
     return ConflictError(f"{path} exists; it was left alone")
-
-
-add_released_names(__name__)

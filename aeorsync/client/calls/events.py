@@ -19,7 +19,6 @@ from aeorsync.errors import (
     UnexpectedResponseError,
     UntrustedError,
 )
-from aeorsync.moved import add_released_names
 from aeorsync.remote.messages import NOT_A_NODE_HINT, Request
 from aeorsync.remote.sse import EVENT_STREAM_HEADERS, EventDecoder
 from aeorsync.wire.sync import OMIT_BACKLOG, OMIT_HEADER
@@ -169,6 +168,3 @@ class _EventData(msgspec.Struct, frozen=True):
 
     timestamp: int = 0
     payload: dict[str, Any] = {}
-
-
-add_released_names(__name__)

@@ -12,7 +12,6 @@ from aeorsync.errors import (
     NotFoundError,
     PreconditionError,
 )
-from aeorsync.moved import add_released_names
 
 PointInTime = datetime | int
 """A datetime (local time if naive), or milliseconds since the Unix epoch."""
@@ -121,6 +120,3 @@ def version_from_entry(entry: Entry) -> Version:
 def to_epoch_ms(at: PointInTime) -> int:
     """Convert a time to milliseconds since the Unix epoch."""
     return at if isinstance(at, int) else round(at.timestamp() * 1000)
-
-
-add_released_names(__name__)

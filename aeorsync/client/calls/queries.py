@@ -14,7 +14,6 @@ from aeorsync.client.calls.trees import MAX_PAGE_ROWS, Sort
 from aeorsync.client.model import Change, Entry, Event, Match, Page
 from aeorsync.core.dicts import without_none
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
-from aeorsync.moved import add_released_names
 from aeorsync.remote.messages import Request
 
 ValueRange = tuple[int | None, int | None]
@@ -224,6 +223,3 @@ def _query_body(
         if bounds is not None
     }
     return without_none(found)
-
-
-add_released_names(__name__)

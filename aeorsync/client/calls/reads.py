@@ -42,7 +42,6 @@ from aeorsync.errors import (
     UnavailableError,
     UnexpectedResponseError,
 )
-from aeorsync.moved import add_released_names
 from aeorsync.remote.messages import NOT_A_NODE_HINT, Answer, Request
 from aeorsync.wire.headers import MODE, MTIME, parse_mode, parse_mtime
 
@@ -414,6 +413,3 @@ def explain_not_found(path: str, error: NotFoundError) -> NotFoundError:
 
 def _int_or_zero(text: str | None) -> int:
     return int(text) if text and text.isdecimal() and len(text) < 20 else 0  # noqa: PLR2004
-
-
-add_released_names(__name__)

@@ -29,7 +29,6 @@ from typing import Any, BinaryIO, Final, Protocol
 
 from aeorsync.core.modes import missing_read_bits
 from aeorsync.errors import StaleError
-from aeorsync.moved import add_released_names
 from aeorsync.runtime import blocking
 from aeorsync.runtime.system import files, terminal, volumes
 from aeorsync.wire.limits import MIB
@@ -266,6 +265,3 @@ def _wait_for(work: Any, loop: asyncio.AbstractEventLoop) -> object:  # noqa: AN
             except asyncio.CancelledError:
                 future.cancel()
                 raise
-
-
-add_released_names(__name__)

@@ -31,7 +31,6 @@ from aeorsync.client.model import (
 from aeorsync.core.dicts import without_none
 from aeorsync.core.paths import name_sort_key
 from aeorsync.errors import BadRequestError, NotFoundError
-from aeorsync.moved import add_released_names
 from aeorsync.wire.headers import CONFIRMED
 from aeorsync.wire.limits import MAX_PAGE
 
@@ -44,8 +43,6 @@ Sort = Literal["name", "size", "mtime", "created_at", "updated_at"]
 
 
 type _Pages = AsyncGenerator[Sequence[Entry]]
-Entries = BatchedIterator
-"""The released name of `BatchedIterator`."""
 
 
 class TreeCalls(BaseCalls):
@@ -537,6 +534,3 @@ class _MoveResponse(msgspec.Struct, frozen=True):
     """The part of a move response that the client uses."""
 
     public_links: int = 0
-
-
-add_released_names(__name__)

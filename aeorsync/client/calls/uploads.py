@@ -14,7 +14,6 @@ from typing import Final, Protocol
 from aeorsync.core.chunks.chunking import PLAIN, Chunker, Chunking
 from aeorsync.core.chunks.packed import PackedIds, in_windows
 from aeorsync.core.hashing import chunk_id, hasher
-from aeorsync.moved import add_released_names
 from aeorsync.runtime import blocking
 from aeorsync.runtime.compression import compress, decompress
 from aeorsync.runtime.concurrency.task_group import loop_time, task_group
@@ -189,6 +188,3 @@ def uncompressed_bytes(chunk: Chunk) -> bytes:
     return (
         bytes(chunk.stored) if chunk.codec is Codec.RAW else decompress(chunk.stored, chunk.size)
     )
-
-
-add_released_names(__name__)

@@ -34,7 +34,6 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.modes import missing_read_bits
 from aeorsync.core.versions import clamp_optional_mtime
 from aeorsync.errors import BadRequestError, NotFoundError, PreconditionError
-from aeorsync.moved import add_released_names
 from aeorsync.remote.messages import Request, request_id_header
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
@@ -301,6 +300,3 @@ async def _all_chunks(local: LocalFile) -> AsyncIterator[list[Chunk]]:
     while batch := await blocking.run(batcher.batch):
         yield await blocking.run(pack_all, list(batch.items()))
     await blocking.run(local.require_unchanged)
-
-
-add_released_names(__name__)

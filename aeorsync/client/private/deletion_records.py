@@ -21,7 +21,6 @@ from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import MAX_PLAINTEXT, FolderKey
 from aeorsync.core.private.seals import Deletions, History, MarkedId
 from aeorsync.errors import ForgedError
-from aeorsync.moved import add_released_names
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitRequest
 from aeorsync.wire.framing import Chunk
@@ -154,6 +153,3 @@ class DeletionRecords:
 def _record_file(folder: str, chunk: Chunk) -> CommitFile:
     name = chunk.id.hex()
     return CommitFile(path=f"{folder}/{name[:32]}", chunks=[name], content_type=layout.SEALED_TYPE)
-
-
-add_released_names(__name__)

@@ -47,7 +47,6 @@ from aeorsync.client.private.writes import (
 )
 from aeorsync.client.trash_selection import deleted_together
 from aeorsync.core import paths
-from aeorsync.core.deletion_series import MAX_GAP_MS as PAUSE_MS  # noqa: F401  # released
 from aeorsync.core.dicts import without_none
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.errors import (
@@ -57,7 +56,6 @@ from aeorsync.errors import (
     NotFoundError,
     UnavailableError,
 )
-from aeorsync.moved import add_released_names
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.clock import format_exact_time
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitFolder, CommitLink
@@ -608,6 +606,3 @@ def _has_losers(now: ListedEntry | None, losers: Sequence[_PastVersion]) -> bool
     live = [] if now is None else [one for one in now.losers if not one.deleted]
     contents = sorted(one.target or one.content_hash or "" for one in live)
     return contents == sorted(one.target or one.content_hash or "" for one, _ in losers)
-
-
-add_released_names(__name__)

@@ -26,7 +26,6 @@ from aeorsync.core.chunks.chunking import MAX_CHUNK
 from aeorsync.core.hashing import hasher
 from aeorsync.core.private.keys import FolderKey, piece_size
 from aeorsync.errors import BadRequestError, ForgedError
-from aeorsync.moved import add_released_names
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import prefetch
 
@@ -191,6 +190,3 @@ class PrivateDownload(Download):
             return list(map(self._key.from_chunk, pieces))
         except ForgedError as error:
             raise forged_error(self.entry.path, error.message) from error
-
-
-add_released_names(__name__)

@@ -30,7 +30,6 @@ from aeorsync.core.paths import TreePath
 from aeorsync.core.private.keys import NAME_CONTINUATION, FolderKey
 from aeorsync.core.private.seals import strip_mark
 from aeorsync.errors import BadRequestError, NotFoundError, PreconditionError
-from aeorsync.moved import add_released_names
 from aeorsync.remote.connection import Connection
 from aeorsync.wire.limits import MAX_LINK_HOPS
 from aeorsync.wire.sync import FolderAdded
@@ -307,6 +306,3 @@ def _matches_query(entry: Entry, query: dict[str, Any]) -> bool:
     if "/" not in kind:
         raise BadRequestError("type must be file, folder, symlink, or a media type like text/*")
     return entry.content_type is not None and Glob.parse(kind).matches(entry.content_type)
-
-
-add_released_names(__name__)

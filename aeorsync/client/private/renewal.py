@@ -53,7 +53,6 @@ from aeorsync.errors import (
     NotFoundError,
     PassphraseError,
 )
-from aeorsync.moved import add_released_names
 from aeorsync.runtime import blocking, command_lines, randomness
 from aeorsync.wire.blobs import CommitDelete, CommitFolder, CommitLink, CommitRequest
 from aeorsync.wire.framing import Chunk
@@ -376,9 +375,6 @@ def _live_versions(one: ListedEntry) -> list[Loser]:
             f"{one.path} is both a file and a folder; resolve that conflict, then renew again"
         )
     return [] if isinstance(one, FolderAdded) else [winning_version(one), *others]
-
-
-add_released_names(__name__)
 
 
 async def list_all(store: EncryptedStore) -> dict[str, ListedEntry]:

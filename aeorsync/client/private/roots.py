@@ -14,7 +14,6 @@ from aeorsync.client.model import Entry
 from aeorsync.core.paths import TreePath, ancestors, path_to_literal_glob
 from aeorsync.core.private import layout
 from aeorsync.errors import BadRequestError, DeniedError, FolderMismatchError, NotFoundError
-from aeorsync.moved import add_released_names
 from aeorsync.runtime.command_lines import quote
 from aeorsync.runtime.concurrency.task_group import task_group
 
@@ -154,6 +153,3 @@ async def find_root(calls: SyncCalls, path: str) -> str | None:
 def store_path(root: str) -> str:
     """Return the path of the folder that holds the encrypted data on the node."""
     return root + layout.SUFFIX
-
-
-add_released_names(__name__)

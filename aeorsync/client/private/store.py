@@ -18,11 +18,11 @@ from aeorsync.client.base import BaseClient
 from aeorsync.client.call import Backoff
 from aeorsync.client.model import FILE, SYMLINK, Entry
 from aeorsync.client.private import vault
-from aeorsync.client.private.entries import ListedEntry
+from aeorsync.client.private.entries import HEADER_UNAVAILABLE, ListedEntry
 from aeorsync.client.private.piece_cache import PieceCache
 from aeorsync.client.private.pieces import EncryptedPieces, PieceSplitter, forged_error
 from aeorsync.client.private.rewrites import winning_version
-from aeorsync.client.private.server import HEADER_UNAVAILABLE, REPLAYED, PrivateServer
+from aeorsync.client.private.server import REPLAYED, PrivateServer
 from aeorsync.core import paths
 from aeorsync.core.chunks.chunking import MAX_CHUNK
 from aeorsync.core.file_types import media_type_of_name
@@ -38,7 +38,6 @@ from aeorsync.errors import (
     PreconditionError,
     UnavailableError,
 )
-from aeorsync.moved import add_released_names
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.limits import MIB
 from aeorsync.wire.sync import FileAdded, FolderAdded, LinkAdded, Loser
@@ -446,6 +445,3 @@ async def map_concurrently[A, T](
 
     await task_group(*(work() for _ in range(_CONCURRENCY)))
     return [found[number] for number in sorted(found)]
-
-
-add_released_names(__name__)

@@ -43,7 +43,6 @@ from aeorsync.errors import (
     PreconditionError,
     UnavailableError,
 )
-from aeorsync.moved import add_released_names
 from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.command_lines import quote
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitRequest
@@ -396,6 +395,3 @@ async def read_small_files(calls: SyncCalls, files: Iterable[FileAdded]) -> dict
                 f"the node cannot provide {path} at the moment; nothing was changed"
             )
     return {path: chunks[name] for path, name in names.items()}
-
-
-add_released_names(__name__)

@@ -25,7 +25,6 @@ from aeorsync.core.paths import TreePath
 from aeorsync.core.private.seals import strip_mark
 from aeorsync.core.versions import MAX_TARGET, clamp_optional_mtime
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, NotFoundError
-from aeorsync.moved import add_released_names
 from aeorsync.runtime import blocking
 from aeorsync.wire.blobs import (
     CommitDelete,
@@ -416,6 +415,3 @@ def _group_into_commits(steps: Iterable[AtomicStep]) -> Iterator[list[Change]]:
         pieces += more
     if batch:
         yield batch
-
-
-add_released_names(__name__)

@@ -21,7 +21,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from aeorsync.client.private.server import HEADER_UNAVAILABLE, REPLAYED, PrivateServer
+from aeorsync.client.private.entries import HEADER_UNAVAILABLE
+from aeorsync.client.private.server import REPLAYED, PrivateServer
 from aeorsync.core.dicts import group_pairs
 from aeorsync.core.private.seals import History, MarkedId, covers, merge_histories, strip_mark
 from aeorsync.folder.context import PassContext

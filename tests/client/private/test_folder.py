@@ -9,7 +9,6 @@ from random import Random
 import pytest
 
 from aeorsync import (
-    AsyncClient,
     BadRequestError,
     Client,
     CommitFile,
@@ -386,10 +385,6 @@ def test_a_file_in_conflict_with_its_deletion_is_not_forged(client, diary, folde
     assert diary.delete(path, base=seen).conflict
     assert any(one.deleted for one in diary.conflict(path).versions)
     assert client.private(folder, passphrase="sesame").read(path) == b"a"
-
-
-def test_private_folder_is_an_instance_of_async_client_as_in_earlier_releases(diary):
-    assert isinstance(diary.inner, AsyncClient)
 
 
 def test_put_of_a_file_over_the_limit_names_the_limit(diary, folder, tmp_path):
