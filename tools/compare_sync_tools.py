@@ -24,7 +24,8 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
-from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.core.delete_limit import DeleteLimit
+from aeorsync.folder.model.options import Options
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime import blocking
 from tests.support.nodes.hosts import Host

@@ -31,6 +31,7 @@ from aeorsync.folder.lending.switch import is_lending
 from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.remote.address_cache import NodeChoice
 from aeorsync.runtime import blocking
+from aeorsync.service.pass_options import pass_options
 from aeorsync.service.user_records import find_folder_record, record_of, user_registry
 
 CLOSE_TIMEOUT_S: Final = 15.0
@@ -86,7 +87,7 @@ async def _open_freer(
         scope = RemoteScope.from_path(
             ledger.journal.moved_to or folder.remote.path, is_home=folder.home
         )
-        options = folder.options(folder.max_delete, dry_run=dry_run)
+        options = pass_options(folder, folder.max_delete, dry_run=dry_run)
         yield SpaceFreer(root, ledger, server, scope, options, inner_folders)
 
 

@@ -60,6 +60,7 @@ from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.system import volumes
 from aeorsync.service.failures import sync_command
 from aeorsync.service.overlaps import refuse_other_users_overlaps, refuse_overlaps
+from aeorsync.service.pass_options import pass_options
 from aeorsync.service.status_writer import StatusWriter
 from aeorsync.service.user_records import user_registry
 
@@ -360,7 +361,7 @@ class LocalFolder:
             secret, part = FolderKey(key.secret), folder.remote.path
             private = PrivateServer(client, key.root, secret, writer=key.writer, part=part)
         options = replace(
-            folder.options(folder.max_delete, dry_run=step is RestoreStep.COMPARE),
+            pass_options(folder, folder.max_delete, dry_run=step is RestoreStep.COMPARE),
             restore=replace(
                 self.restored,
                 step=step,

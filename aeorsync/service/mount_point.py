@@ -12,10 +12,10 @@ import msgspec
 from aeorsync.config.folders import RemoteLocation, parse_local
 from aeorsync.config.values import Exit, RawValue, config_error
 from aeorsync.config.xdg import app_directory
+from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.errors import BusyError, StartupError
 from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.folder.local_checks.private_folders import PrivateFolders
-from aeorsync.folder.model.options import DeleteLimit
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.system import fuse
 from aeorsync.runtime.system.interface.fuse import MountError

@@ -71,6 +71,7 @@ from aeorsync.service.overlaps import (
     refuse_overlaps,
     write_sync_marker,
 )
+from aeorsync.service.pass_options import pass_options
 from aeorsync.service.private_marking import mark_private
 from aeorsync.service.record_lookup import find_record_and_cluster, find_root
 from aeorsync.service.reporter import Reporter
@@ -354,8 +355,8 @@ class FolderRunner:
             outputs = (
                 [] if self._watcher is None else await blocking.run(_own_output_patterns, root)
             )
-            options = self._folder.options(
-                self._folder.max_delete, dry_run=self._sync_options.dry_run
+            options = pass_options(
+                self._folder, self._folder.max_delete, dry_run=self._sync_options.dry_run
             )
             options = replace(options, exclude=(*options.exclude, *outputs))
             stored = self._status.status_record

@@ -48,6 +48,7 @@ from aeorsync.service.failures import (
 )
 from aeorsync.service.folder_group import run_until_first_done
 from aeorsync.service.known_pair import KnownFolderAndCluster
+from aeorsync.service.pass_options import pass_options
 from aeorsync.service.status_writer import StatusWriter
 from aeorsync.service.user_records import record_of
 
@@ -236,7 +237,7 @@ class Watcher:
         """Return whether the folder was synced again with this client's options. Blocking."""
         folder, pair = self._folder, KnownFolderAndCluster(self._folder)
         record = record_of(self._registry, folder)
-        options = StoredOptions.from_options(folder.options(folder.max_delete))
+        options = StoredOptions.from_options(pass_options(folder, folder.max_delete))
         stored = record.read()
         if stored is None or (stored.direction, stored.options) != (
             folder.direction.value,

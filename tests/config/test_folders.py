@@ -16,10 +16,10 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.settings import load as load_settings
 from aeorsync.config.settings_file import add
 from aeorsync.config.values import RawValue, parse_path
+from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.core.paths import TreePath
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import StartupError
-from aeorsync.folder.model.options import DeleteLimit
 
 TWO = """
 [server]

@@ -13,10 +13,11 @@ import pytest
 
 from aeorsync import AsyncClient
 from aeorsync.client.calls.sync import SyncCalls
+from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import NotFoundError, UnavailableError
 from aeorsync.folder.model.events import Outcome, PassEnded, Problem, ProblemReason
-from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.folder.model.options import Options
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.session import FolderSync
 from tests.support.api.public_links import CURL

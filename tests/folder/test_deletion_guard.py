@@ -10,11 +10,12 @@ import pytest
 from msgspec.structs import replace
 
 from aeorsync.client.calls.sync import SyncCalls
+from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.core.times import DAY_MS
 from aeorsync.errors import UnavailableError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import PassEnded, Problem, Side
-from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.folder.model.options import Options
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.git_checkouts import parse_index

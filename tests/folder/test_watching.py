@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from aeorsync import AsyncClient
 from aeorsync.client.calls.chunk_frames import ChunkProducer
+from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.errors import AeorError
 from aeorsync.folder import session
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
@@ -24,7 +25,7 @@ from aeorsync.folder.model.events import (
     Side,
     Uploaded,
 )
-from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.holds import release_deletions
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.folder.stages import execute

@@ -16,12 +16,13 @@ from typing import Any
 import pytest
 import zstandard
 
+from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.model.events import Problem, ProblemReason
-from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.wire.framing import Chunk, Codec
 from tests.support.folders.hostile import HostileServer, Victim, diff_page, file_entry, link_entry

@@ -26,6 +26,7 @@ from unittest.mock import patch
 import httpx
 
 from aeorsync.client import AsyncClient
+from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse
@@ -34,7 +35,7 @@ from aeorsync.folder import transfers
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.download import local_writer
 from aeorsync.folder.model.events import Outcome
-from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.folder.model.options import Options
 from aeorsync.folder.session import FolderSync
 from aeorsync.remote.connection import Connection
 from aeorsync.runtime.concurrency import threads

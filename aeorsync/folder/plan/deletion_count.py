@@ -8,21 +8,29 @@ deletions that it always allows would otherwise be allowed once for each owner.
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Mapping
+from collections.abc import Set as AbstractSet
 from typing import Final
 
 import msgspec
 
+from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.core.dicts import group_pairs
 from aeorsync.folder.ledger.recent import RecentDeletion
-from aeorsync.folder.model.options import (
-    DeleteLimit,
-)
+from aeorsync.folder.model import local
+from aeorsync.folder.model.remote import RemoteScope
 
 BURST_GAP_MS: Final = 60_000
 """Deletions that follow each other within this time are one event."""
 OWN: Final = ""
 """The owner of the files that are in no share."""
 _DEFAULT_LIMIT: Final = DeleteLimit()
+
+
+def owner_of(scope: RemoteScope, shares: AbstractSet[str], directory: str) -> str:
+    """Return whose files a directory has: `OWN`, or the server's top folder that it is in."""
+    if scope.is_shared(directory) or local.is_within(directory, shares):
+        return "/" + scope.absolute(directory).split("/")[1]
+    return OWN
 
 
 class Owners(msgspec.Struct, frozen=True):

@@ -30,8 +30,8 @@ from enum import Enum, auto
 
 import msgspec
 
+from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.folder.ledger.recent import RecentDeletion
-from aeorsync.folder.model.options import DeleteLimit
 from aeorsync.folder.model.steps import paths_of
 from aeorsync.folder.plan.deletion_count import DeletionCount, Owners
 from aeorsync.folder.plan.holds import HeldPaths

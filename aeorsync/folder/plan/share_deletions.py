@@ -24,11 +24,11 @@ lets a small share be emptied.
 from collections.abc import Collection, Container, Iterable, Mapping
 from typing import Final
 
+from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.core.times import DAY_MS
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Side
 from aeorsync.folder.model.local import is_inside
-from aeorsync.folder.model.options import DeleteLimit
 from aeorsync.folder.model.remote import is_folder
 
 _MAX_AGE_MS: Final = 30 * DAY_MS

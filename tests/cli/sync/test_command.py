@@ -44,6 +44,7 @@ from aeorsync.service import runner
 from aeorsync.service.failures import sync_command
 from aeorsync.service.folder_list import user_pauses
 from aeorsync.service.known_pair import KnownFolderAndCluster
+from aeorsync.service.pass_options import pass_options
 from aeorsync.service.reporter import Reporter
 from aeorsync.service.runner import SyncOptions
 from tests.support.commands.in_process import Call
@@ -468,7 +469,7 @@ def test_the_recommended_sync_command_has_all_options_of_the_folder(sync: Call) 
     sync(*shlex.split(sync_command(folder))[2:])
     (made,) = FakeFolderSync.instances
     assert (made.root, made.remote_path) == (folder.local, "/docs/50% off")
-    assert made.options == folder.options(folder.max_delete)
+    assert made.options == pass_options(folder, folder.max_delete)
 
 
 @pytest.mark.parametrize(

@@ -2,8 +2,8 @@
 
 import pytest
 
+from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.errors import BadRequestError
-from aeorsync.folder.model.options import DeleteLimit
 
 
 @pytest.mark.parametrize(

@@ -4,8 +4,8 @@ from itertools import product
 
 import pytest
 
+from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.folder.ledger.recent import RecentDeletion
-from aeorsync.folder.model.options import DeleteLimit
 from aeorsync.folder.plan.deletion_rules import Limits, SideFacts, Verdict, decide, judge
 from aeorsync.folder.plan.holds import HeldPaths
 

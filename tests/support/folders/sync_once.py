@@ -11,8 +11,9 @@ import sys
 from pathlib import Path
 
 from aeorsync import AsyncClient
+from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.folder import transfers
-from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.folder.model.options import Options
 from aeorsync.folder.session import FolderSync
 from tests.support.restricted.child import inherited_restrictions
 

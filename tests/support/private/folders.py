@@ -8,6 +8,7 @@ import msgspec
 from aeorsync import AsyncClient
 from aeorsync.client.private import vault
 from aeorsync.client.private.server import PrivateServer
+from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.core.paths import path_to_literal_glob
 from aeorsync.core.private import layout
 from aeorsync.core.private.keys import FolderKey
@@ -15,7 +16,7 @@ from aeorsync.core.private.seals import MAX_INITIAL_WRITER
 from aeorsync.core.private.slots import Kdf
 from aeorsync.folder.ledger.private_key import PrivateKey, compute_state_code
 from aeorsync.folder.model.events import Outcome, ProblemReason
-from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.folder.model.options import Options
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitRequest
 from tests.support.folders.synced_folders import SyncedFolder

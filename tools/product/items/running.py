@@ -28,10 +28,11 @@ from typing import Final
 import httpx
 from msgspec.structs import replace
 
+from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.core.hashing import content_hash
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.folder.model.options import Options
 from aeorsync.folder.moves.synced_path import PathMovedError
 from aeorsync.folder.plan.withheld import release_withheld
 from tests.support.api.public_links import CURL
