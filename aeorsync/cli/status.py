@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from aeorsync.cluster.members.absence import Return
     from aeorsync.remote.admin import JsonOf
     from aeorsync.search.service import SearchState
-    from aeorsync.storage.records.exposed_keys import ExposedKey
+    from aeorsync.storage.access.exposed_keys import ExposedKey
     from aeorsync.wire.attention import AttentionItem
     from aeorsync.wire.conflicts import ConflictsReply
     from aeorsync.wire.safety import SafetyReply

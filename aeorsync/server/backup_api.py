@@ -20,9 +20,9 @@ from aeorsync.remote.connection import Connection
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.server.endpoints import endpoints
+from aeorsync.storage.access.accounts import Accounts
 from aeorsync.storage.backup.inspection import OpenedBackup
 from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.signing_key import seal_secret
 
 

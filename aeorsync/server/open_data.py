@@ -54,6 +54,7 @@ from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.server.addresses import own_url
 from aeorsync.server.first_contact import establish_join_trust
 from aeorsync.server.open_shared import open_shared
+from aeorsync.storage.access.accounts import Accounts, new_root_key
 from aeorsync.storage.data_folder import (
     DataFolder,
     GrantedJoin,
@@ -64,7 +65,6 @@ from aeorsync.storage.data_folder import (
     write_identity,
 )
 from aeorsync.storage.random_ids import new_node_id
-from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import (
     JOINED,

@@ -24,6 +24,7 @@ from aeorsync.errors import (
     UntrustedError,
 )
 from aeorsync.folder.disk.root import RootGoneError
+from aeorsync.folder.guard.holds import MassDeletionError
 from aeorsync.folder.ledger.database import LedgerWriteError
 from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.folder.lending.switch import is_lending
@@ -31,7 +32,6 @@ from aeorsync.folder.local_checks.private_folders import PrivateFolderError
 from aeorsync.folder.model.events import Outcome, ProblemReason
 from aeorsync.folder.moves.synced_path import PathMovedError
 from aeorsync.folder.observe.changes import OtherClusterError
-from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.status import Status
 from aeorsync.folder.watch.retry import describe_error
 from aeorsync.runtime import command_lines

@@ -13,11 +13,11 @@ from aeorsync.config import folders
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError, StartupError
+from aeorsync.folder.guard import holds
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord, FolderState, StatusRecord
 from aeorsync.folder.ledger.user_pauses import Pauses
 from aeorsync.folder.model.events import ProblemReason, Side
-from aeorsync.folder.plan import holds
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.service.failures import sync_command
 from aeorsync.service.folder_status import ClientState, FolderStatus, read_status

@@ -25,6 +25,7 @@ from aeorsync.core.paths import TreePath, parse
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import BusyError, FolderMismatchError
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
+from aeorsync.folder.guard import holds
 from aeorsync.folder.ledger import pause, withheld_paths
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import FolderLock
@@ -52,7 +53,6 @@ from aeorsync.folder.model.events import (
 )
 from aeorsync.folder.model.options import RestorePass, RestoreStep
 from aeorsync.folder.model.remote import decode, is_folder
-from aeorsync.folder.plan import holds
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime import blocking, presence

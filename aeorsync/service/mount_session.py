@@ -24,12 +24,12 @@ from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.values import Exit
 from aeorsync.errors import AeorError
+from aeorsync.folder.guard.holds import MassDeletionError
 from aeorsync.folder.ledger.database import LedgerLostError
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.on_demand.state import MountBridge
 from aeorsync.folder.on_demand.status import is_listed
-from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from aeorsync.remote.bandwidth import BandwidthLimit
 from aeorsync.runtime import blocking, private_marker

@@ -36,6 +36,7 @@ from aeorsync.errors import (
     StartupError,
 )
 from aeorsync.folder.disk.root import RootGoneError
+from aeorsync.folder.guard.holds import MassDeletionError
 from aeorsync.folder.ledger.database import LedgerLostError
 from aeorsync.folder.ledger.lock import FolderLock
 from aeorsync.folder.ledger.private_key import read_key
@@ -45,7 +46,6 @@ from aeorsync.folder.lending.switch import is_lending
 from aeorsync.folder.local_checks.private_folders import PrivateFolderError, PrivateFolders
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event
-from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from aeorsync.folder.top_directory import create_local_top, fetch_closed_bits
 from aeorsync.remote.bandwidth import BandwidthLimit

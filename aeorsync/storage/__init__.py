@@ -11,7 +11,8 @@
     snapshots/      snapshots, forks and restoring
     chunk_access    the chunks that a client with limited permissions may use
     chunk_index     the files that contain each chunk
-    records/        API keys, users, login sessions, members, tasks
+    access/         users, API keys, logins, shares, denials and public links
+    records/        members, policies, tasks and other records of the cluster and the node
     maintenance/    garbage collection and verification
     transfer/       export, import, moving to another store, and deltas of chunks
     data_folder     checks the data folder, and opens the repository in it

@@ -11,9 +11,9 @@ import pytest
 from aeorsync.api.state.backups import BackupMonitor
 from aeorsync.cluster.members.absence import Return
 from aeorsync.cluster.srv_peers import SrvState
+from aeorsync.storage.access.exposed_keys import ExposedKey
 from aeorsync.storage.backup.state import BackupState, write_state
 from aeorsync.storage.maintenance import eviction
-from aeorsync.storage.records.exposed_keys import ExposedKey
 from aeorsync.storage.records.node_metadata import NodeMetadata
 from aeorsync.wire.port_mapping import PortMappingStatus
 from tests.support.api.nodes import NodeClient, Start

@@ -13,13 +13,13 @@ from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.core.times import DAY_MS
 from aeorsync.errors import UnavailableError
+from aeorsync.folder.guard import holds
+from aeorsync.folder.guard.git_checkouts import parse_index
+from aeorsync.folder.guard.holds import MassDeletionError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import PassEnded, Problem, Side
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.plan import holds
-from aeorsync.folder.plan.git_checkouts import parse_index
-from aeorsync.folder.plan.holds import MassDeletionError
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     Person,

@@ -14,13 +14,13 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.root import DiskClock
 from aeorsync.folder.download.pull import pull
+from aeorsync.folder.guard.holds import MassDeletionError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import PairLock, lock_path
 from aeorsync.folder.model.events import Deleted, Mended, Planned, ProblemReason, Side
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.runtime.clock import WallClock
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,

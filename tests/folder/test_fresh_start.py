@@ -12,11 +12,11 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.core.private.layout import MARKER_CONTENT
 from aeorsync.errors import UnavailableError
+from aeorsync.folder.guard.holds import MassDeletionError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Noted, Planned, PlannedAction, ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe import forgeries
-from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.wire.trash import TrashReply, TrashRequest
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,

@@ -16,10 +16,10 @@ from aeorsync.folder.local_checks.exclusions import MARKER_HASH
 from aeorsync.folder.model import remote
 from aeorsync.folder.model.local import FOLDER_FINGERPRINT, LocalChange, SyncedState
 from aeorsync.folder.model.remote import RemoteScope
-from aeorsync.folder.moves import between_folders, handover
-from aeorsync.folder.moves.between_folders import SiblingMove
-from aeorsync.folder.moves.synced_folder import SyncedFolder
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
+from aeorsync.folder.siblings import between_folders, handover
+from aeorsync.folder.siblings.between_folders import SiblingMove
+from aeorsync.folder.siblings.synced_folder import SyncedFolder
 from aeorsync.folder.stages import sibling_moves
 from aeorsync.folder.stages.sibling_moves import SiblingMoves
 from aeorsync.wire.items import ItemLocation

@@ -14,13 +14,13 @@ from aeorsync.core.private import layout
 from aeorsync.core.private.seals import pieces_hash
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import FolderMismatchError
+from aeorsync.folder.guard.holds import release_forged
 from aeorsync.folder.ledger.journal import Release
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe import forgeries
 from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.plan.holds import release_forged
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitFile, CommitRequest
 from tests.folder.scenarios import (

@@ -17,13 +17,13 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.private.layout import MARKER_CONTENT
 from aeorsync.core.reconcile import Direction
+from aeorsync.folder.guard import holds
+from aeorsync.folder.guard.holds import MassDeletionError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Settled, Side
 from aeorsync.folder.model.local import path_and_ancestors
 from aeorsync.folder.model.options import Options, RestorePass, RestoreStep
 from aeorsync.folder.observe.changes import OtherClusterError
-from aeorsync.folder.plan import holds
-from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.transfers import MAX_REQUEST_BYTES
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,

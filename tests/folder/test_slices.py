@@ -15,6 +15,7 @@ import pytest
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.folder import sync_pass
+from aeorsync.folder.guard.holds import MassDeletionError
 from aeorsync.folder.ledger import backlog
 from aeorsync.folder.model.events import (
     Deleted,
@@ -28,7 +29,6 @@ from aeorsync.folder.model.events import (
 )
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan import growing_directories
-from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.plan.planner import Planner
 from tests.folder.scenarios import (
     Person,
@@ -242,7 +242,7 @@ def test_the_files_of_a_first_sync_stay_protected_by_the_guard(a: Person) -> Non
     a.delete(*PHOTOS[25:40])
     # The deletions of young files would no longer count.
     with (
-        patch("aeorsync.folder.plan.deletion_guard._YOUNG_DELETION_WINDOW_MS", 0),
+        patch("aeorsync.folder.guard.deletion_guard._YOUNG_DELETION_WINDOW_MS", 0),
         pytest.raises(MassDeletionError),
     ):
         a.sync(Options())

@@ -7,11 +7,11 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.folder.disk import temp_names
+from aeorsync.folder.guard.holds import MassDeletionError, release_deletions
 from aeorsync.folder.ledger.ledger import Ledger, PartialDownload
 from aeorsync.folder.model.events import Mended, PassEnded, Problem, ProblemReason, Side
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.plan.holds import MassDeletionError, release_deletions
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.folder.stages.collect import ChangeCollector

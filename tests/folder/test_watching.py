@@ -16,6 +16,7 @@ from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.errors import AeorError
 from aeorsync.folder import session
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
+from aeorsync.folder.guard.holds import release_deletions
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import (
     Offline,
@@ -26,7 +27,6 @@ from aeorsync.folder.model.events import (
     Uploaded,
 )
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.plan.holds import release_deletions
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.folder.stages import execute
 from aeorsync.folder.stages.collect import ChangeCollector

@@ -35,7 +35,7 @@ OWN = {
     "cluster.members.absence:MissedDeletionGuard._read_last_running_time": (
         "a record in our own database"
     ),
-    "storage.records.exposed_keys:ExposedKeyScanner._load_position": "a record in our database",
+    "storage.access.exposed_keys:ExposedKeyScanner._load_position": "a record in our database",
     "cli.private.decrypt:_unlock": "a slot is typed, and left out if it is not",
     "folder.lending.measure:_draw_chunk": "a chunk list in our own ledger",
     "storage.store.clone_damage:CloneDamage.__init__": "names of records in our own database",
@@ -43,7 +43,7 @@ OWN = {
     "folder.local_checks.last_synced:read_last_synced": "our own file; reported if it is invalid",
     "cli.devices.redeemed_code:_read_unexpired": "a file that we wrote in a private directory",
     "desktop.alerts:_read_history": "a file that we wrote in a private directory",
-    "folder.moves.handover:_read_records": "a file beside our own ledger",
+    "folder.siblings.handover:_read_records": "a file beside our own ledger",
     "cli.devices.service_command:_parse_name": "a command-line argument",
     "service.mount_point:parse_group": "a command-line argument",
     "service.mount_point:parse_real_path": "a command-line argument",

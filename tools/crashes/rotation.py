@@ -34,8 +34,8 @@ from aeorsync.runtime import log
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.server import open_data as opening
 from aeorsync.server.open_data import OpenedData
+from aeorsync.storage.access.accounts import Accounts
 from aeorsync.storage.data_folder import DataFolder, open_repository
-from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.rotation_files import RotationFiles
 from aeorsync.storage.signing_key import JOINED, fingerprint, load_or_create_key

@@ -19,6 +19,7 @@ from aeorsync.core.auth.refresh_tokens import RefreshToken
 from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import Dot, Vector, decode_entry
+from aeorsync.storage.access.accounts import Accounts, new_root_key
 from aeorsync.storage.changes import operations, resolve
 from aeorsync.storage.changes.batch import (
     Batch,
@@ -32,7 +33,6 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.verify import verify
-from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.tasks import CronItem, ScheduleStore, TaskStore
 from aeorsync.storage.repository import Repository

@@ -84,8 +84,8 @@ from aeorsync.core.tree import nodes
 from aeorsync.core.tree.check import TreePosition
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.folder.disk import temp_names
+from aeorsync.folder.guard.git_checkouts import parse_index
 from aeorsync.folder.model import remote
-from aeorsync.folder.plan.git_checkouts import parse_index
 from aeorsync.folder.scan import ignore, patterns
 from aeorsync.remote import messages as remote_asking
 from aeorsync.remote import peer, sse
@@ -99,6 +99,7 @@ from aeorsync.runtime.compression import apply_delta, compress, decompress, make
 from aeorsync.search import decoding, office
 from aeorsync.search.words import parse_query
 from aeorsync.service.overlaps import parse_sync_marker
+from aeorsync.storage.access.public_links import LinkUsage
 from aeorsync.storage.commit import replaced_versions
 from aeorsync.storage.records import dav_reads, node_metadata, purges
 from aeorsync.storage.records import policies as policy_records
@@ -108,7 +109,6 @@ from aeorsync.storage.records.notifications import (
     parse_sent_record,
     parse_target,
 )
-from aeorsync.storage.records.public_links import LinkUsage
 from aeorsync.storage.records.roles import parse_role
 from aeorsync.storage.snapshots import snapshots as version_names
 from aeorsync.storage.store.base import StoredChunk
@@ -1793,7 +1793,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "git index",
         parse_index,
         [b"DIRC\0\0\0\2\0\0\0\1" + bytes(60) + b"\0\1a\0" + b"TREE" + bytes(24)],
-        ("folder.plan.git_checkouts:parse_index",),
+        ("folder.guard.git_checkouts:parse_index",),
     ),
     Parser(
         "given fingerprint",

@@ -44,9 +44,9 @@ from aeorsync.core.paths import from_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.errors import AeorError
+from aeorsync.folder.guard.holds import MassDeletionError
 from aeorsync.folder.model.events import Outcome
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.commit.replaced_versions import MIN_LIFETIME_MS, past_versions

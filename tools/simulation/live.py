@@ -27,8 +27,8 @@ from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.server.endpoints import ENDPOINTS
+from aeorsync.storage.access.accounts import Accounts
 from aeorsync.storage.commit.writer import Committed
-from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.records.node_metadata import NodeMetadata
 from aeorsync.storage.tree.views import PinnedViews
 from tests.support.aeordb.versionless import versionless_peers

@@ -30,8 +30,8 @@ from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.paths import parse, to_key
 from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
+from aeorsync.storage.access.accounts import Accounts, new_root_key
 from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.rotation_files import RotationFiles
 from aeorsync.storage.signing_key import load_or_create_key
 from tests.support.timing.virtual_loop import Loop

@@ -10,7 +10,7 @@ from aeorsync.core.auth.api_keys import KeyRule, RuleList, read_rules
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath
 from aeorsync.runtime import blocking
-from aeorsync.storage.records import bound_rules
+from aeorsync.storage.access import bound_rules
 
 
 async def read_bound_rules(

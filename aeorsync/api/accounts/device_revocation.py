@@ -39,8 +39,8 @@ from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
 from aeorsync.runtime import blocking
-from aeorsync.storage.records.reach import who_reaches
-from aeorsync.storage.records.sso import SsoAccounts
+from aeorsync.storage.access.reach import who_reaches
+from aeorsync.storage.access.sso import SsoAccounts
 from aeorsync.wire.devices import DeviceRevoked, Ending, RevokedItem
 
 _FLAG = {"type": "boolean", "default": False}

@@ -29,7 +29,7 @@ from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import blocking
-from aeorsync.storage.records.reach import Route, Through, who_reaches
+from aeorsync.storage.access.reach import Route, Through, who_reaches
 
 routes = Routes()
 

@@ -68,8 +68,8 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.command_lines import quote_posix
+from aeorsync.storage.access.accounts import new_key
 from aeorsync.storage.commit.intent import Intent
-from aeorsync.storage.records.accounts import new_key
 from aeorsync.storage.tree import items
 from aeorsync.wire import limits
 from aeorsync.wire.bodies import RequestBody

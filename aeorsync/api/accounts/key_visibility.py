@@ -14,8 +14,8 @@ from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.labels import ROOT_NAME
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError
-from aeorsync.storage.records.accounts import Accounts
-from aeorsync.storage.records.reach import WRITE_OPS
+from aeorsync.storage.access.accounts import Accounts
+from aeorsync.storage.access.reach import WRITE_OPS
 from aeorsync.wire.devices import DeviceFolder
 
 

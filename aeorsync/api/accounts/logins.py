@@ -11,7 +11,7 @@ from aeorsync.errors import (
     UnauthorizedError,
 )
 from aeorsync.runtime import blocking
-from aeorsync.storage.records.accounts import Accounts
+from aeorsync.storage.access.accounts import Accounts
 from aeorsync.wire import limits
 
 routes = Routes()

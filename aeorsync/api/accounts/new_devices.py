@@ -20,8 +20,8 @@ from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.labels import replace_unprintable
 from aeorsync.errors import UnauthorizedError
 from aeorsync.runtime import blocking
+from aeorsync.storage.access.accounts import new_key
 from aeorsync.storage.commit.intent import Intent
-from aeorsync.storage.records.accounts import new_key
 from aeorsync.wire.invitations import MAX_DEVICE_KEYS
 
 _DEFAULT_MACHINE_NAME: Final = "computer"

@@ -27,11 +27,11 @@ from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, DeniedError, ReadOnlyError
 from aeorsync.runtime import blocking
+from aeorsync.storage.access.bound_rules import is_link_served, merged_identities
+from aeorsync.storage.access.public_links import LinkUsage
+from aeorsync.storage.access.reach import reach_of, route_of
 from aeorsync.storage.commit import path_state
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.bound_rules import is_link_served, merged_identities
-from aeorsync.storage.records.public_links import LinkUsage
-from aeorsync.storage.records.reach import reach_of, route_of
 from aeorsync.storage.tree.items import IMPLICIT
 from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View

@@ -26,12 +26,12 @@ from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import blocking
+from aeorsync.storage.access import recent_uploads, resuming
+from aeorsync.storage.access.accounts import Accounts
+from aeorsync.storage.access.bound_rules import Suspension
+from aeorsync.storage.access.key_lookup import KeyLookup
+from aeorsync.storage.access.resuming import Decision, Reader
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records import recent_uploads, resuming
-from aeorsync.storage.records.accounts import Accounts
-from aeorsync.storage.records.bound_rules import Suspension
-from aeorsync.storage.records.key_lookup import KeyLookup
-from aeorsync.storage.records.resuming import Decision, Reader
 from aeorsync.wire.bodies import RequestBody
 from aeorsync.wire.suspensions import (
     Holder,

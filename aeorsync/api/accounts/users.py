@@ -43,9 +43,9 @@ from aeorsync.errors import (
     NotFoundError,
 )
 from aeorsync.runtime import blocking, randomness
-from aeorsync.storage.records.bound_rules import keep_bindings
-from aeorsync.storage.records.denial_marks import keep_marks
-from aeorsync.storage.records.users import user_not_found_error
+from aeorsync.storage.access.bound_rules import keep_bindings
+from aeorsync.storage.access.denial_marks import keep_marks
+from aeorsync.storage.access.users import user_not_found_error
 from aeorsync.wire.devices import Ending
 
 routes = Routes()

@@ -26,8 +26,8 @@ from aeorsync.core.paths import TreePath, parent, to_key
 from aeorsync.core.times import DAY_MS
 from aeorsync.core.versions import Version
 from aeorsync.runtime.command_lines import quote_posix
+from aeorsync.storage.access.bound_records import shared_paths
 from aeorsync.storage.changes.file_identity import SAVE_WINDOW_MS
-from aeorsync.storage.records.bound_records import shared_paths
 from aeorsync.storage.snapshots.whereabouts import Whereabouts
 from aeorsync.storage.tree import items, move_records
 from aeorsync.storage.tree.private_folders import is_in_private_store

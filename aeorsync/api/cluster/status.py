@@ -13,8 +13,8 @@ from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.srv_peers import SrvState
 from aeorsync.runtime import blocking
 from aeorsync.search.service import SearchState
+from aeorsync.storage.access.exposed_keys import ExposedKey
 from aeorsync.storage.maintenance import eviction
-from aeorsync.storage.records.exposed_keys import ExposedKey
 
 routes = Routes()
 

@@ -34,7 +34,7 @@ from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.labels import ROOT_NAME
 from aeorsync.errors import BadRequestError, UnauthorizedError
 from aeorsync.runtime import blocking
-from aeorsync.storage.records.accounts import Accounts
+from aeorsync.storage.access.accounts import Accounts
 from aeorsync.wire import limits
 from aeorsync.wire.bodies import RequestBody
 

@@ -54,8 +54,8 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.log import get_logger
+from aeorsync.storage.access.sso import SsoAccounts
 from aeorsync.storage.commit.intent import Intent
-from aeorsync.storage.records.sso import SsoAccounts
 from aeorsync.wire.bodies import RequestBody
 
 if TYPE_CHECKING:

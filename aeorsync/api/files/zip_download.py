@@ -57,7 +57,7 @@ from aeorsync.core.times import NS_PER_S
 from aeorsync.core.versions import Kind, Version, encode_entry
 from aeorsync.errors import BadRequestError, TooLargeError
 from aeorsync.runtime import blocking
-from aeorsync.storage.records.public_links import is_hidden_from_link
+from aeorsync.storage.access.public_links import is_hidden_from_link
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.bodies import RequestBody

@@ -44,8 +44,8 @@ from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import AeorError, DeniedError, NotFoundError, TooLargeError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.blocking import raise_if_cancelled
+from aeorsync.storage.access.public_links import is_hidden_from_link
 from aeorsync.storage.commit.path_state import is_file_or_symlink
-from aeorsync.storage.records.public_links import is_hidden_from_link
 from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.headers import format_attachment
 from aeorsync.wire.limits import MAX_DOWNLOAD_ENTRIES

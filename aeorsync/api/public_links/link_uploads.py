@@ -66,12 +66,12 @@ from aeorsync.errors import (
     TooLargeError,
 )
 from aeorsync.runtime import blocking
+from aeorsync.storage.access.bound_rules import is_linked_item_present
+from aeorsync.storage.access.public_links import LinkUsage, check_link_limits
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.changes.permissions import require_create
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import is_file_or_symlink
-from aeorsync.storage.records.bound_rules import is_linked_item_present
-from aeorsync.storage.records.public_links import LinkUsage, check_link_limits
 from aeorsync.storage.tree.private_folders import private_root, private_root_at
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.file_limit import FileLimit, may_exceed_limit

@@ -41,7 +41,7 @@ from aeorsync.core.auth.public_links import SECRET_PATTERN, PublicLink
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, LinkExpiredError, NotFoundError, UnauthorizedError
 from aeorsync.runtime import blocking
-from aeorsync.storage.records.public_links import LinkUsage
+from aeorsync.storage.access.public_links import LinkUsage
 
 LINK_PREFIX: Final = "/s/"
 AUTH_HEADERS: Final = (

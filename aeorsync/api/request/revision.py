@@ -24,7 +24,7 @@ from aeorsync.api.web.query import Query
 from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime import blocking
-from aeorsync.storage.records.denied_past import in_past_tree
+from aeorsync.storage.access.denied_past import in_past_tree
 from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
 from aeorsync.storage.snapshots.snapshots import (
     Fork,

@@ -20,7 +20,7 @@ from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
-from aeorsync.storage.records.public_links import LinkUsage
+from aeorsync.storage.access.public_links import LinkUsage
 
 _FLUSH_INTERVAL_S: Final = 1.0
 _VIEW_INTERVAL_S: Final = 60.0

@@ -258,9 +258,9 @@ def emergency_reset(
     # Imported here: help and usage errors do not need it.
     from aeorsync.cli.admin.lost_nodes import replace_root_key_file  # noqa: PLC0415
     from aeorsync.runtime.clock import SystemClock  # noqa: PLC0415
+    from aeorsync.storage.access.accounts import Accounts  # noqa: PLC0415
     from aeorsync.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
     from aeorsync.storage.random_ids import new_node_id  # noqa: PLC0415
-    from aeorsync.storage.records.accounts import Accounts  # noqa: PLC0415
 
     folder = DataFolder(data)
     folder.check_initialized()

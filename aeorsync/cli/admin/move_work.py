@@ -18,9 +18,9 @@ from aeorsync.runtime import command_lines, log, presence
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.server.open_shared import open_shared_store, require_shared_store_support
+from aeorsync.storage.access.accounts import new_root_key
 from aeorsync.storage.data_folder import DataFolder, Identity, read_identity, write_identity
 from aeorsync.storage.random_ids import first_head, new_node_id
-from aeorsync.storage.records.accounts import new_root_key
 from aeorsync.storage.signing_key import is_accepted_key
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.lock import FolderLock, LockedError

@@ -42,6 +42,7 @@ from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.durable import make_folders, sync_folder, write_atomically
 from aeorsync.runtime.system import user
 from aeorsync.storage import rotation_files
+from aeorsync.storage.access.accounts import Accounts, new_root_key
 from aeorsync.storage.backup.activation import (
     SERVICE_URL,
     activate,
@@ -61,7 +62,6 @@ from aeorsync.storage.backup.state import STATE_FILE, describe_lacking, read_sta
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.maintenance.verify import CURRENT, VerificationResult, verify
 from aeorsync.storage.random_ids import new_node_id
-from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import LOST_CHUNKS

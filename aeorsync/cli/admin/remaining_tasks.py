@@ -11,8 +11,8 @@ from rich.text import Text
 from aeorsync.runtime import presence
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.storage.access.accounts import Accounts
 from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.records.added_addresses import AddedAddresses
 from aeorsync.storage.records.node_metadata import NodeMetadataStore
 from aeorsync.storage.repository import Repository

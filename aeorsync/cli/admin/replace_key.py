@@ -26,6 +26,7 @@ from aeorsync.errors import StartupError, UnavailableError
 from aeorsync.runtime import log
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.server.open_shared import open_shared_store
+from aeorsync.storage.access.accounts import new_root_key
 from aeorsync.storage.data_folder import (
     DataFolder,
     Identity,
@@ -34,7 +35,6 @@ from aeorsync.storage.data_folder import (
     replace_identity,
 )
 from aeorsync.storage.random_ids import new_node_id
-from aeorsync.storage.records.accounts import new_root_key
 from aeorsync.storage.records.node_metadata import NodeMetadataStore
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.rotation_files import CleanupResult, RotationFiles

@@ -36,10 +36,10 @@ from aeorsync.runtime import log, presence, randomness
 from aeorsync.runtime.clock import SystemClock, sleep
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.storage.access.accounts import new_root_key
 from aeorsync.storage.backup.inspection import inspect_running_node
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.random_ids import new_node_id
-from aeorsync.storage.records.accounts import new_root_key
 from aeorsync.storage.records.node_metadata import NodeMetadataStore
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.rotation_files import KnownNodes, RotationFiles

@@ -25,8 +25,8 @@ from aeorsync.config.values import CommandError
 from aeorsync.core.paths import ROOT, TreePath, ancestors, is_inside
 from aeorsync.core.plurals import format_count
 from aeorsync.errors import ConflictError, DeniedError, NotFoundError
+from aeorsync.folder.guard.holds import SIDE_PHRASES
 from aeorsync.folder.model.events import PlannedAction, Side
-from aeorsync.folder.plan.holds import SIDE_PHRASES
 
 _REFUSALS: Final = (ConflictError, DeniedError, NotFoundError)
 

@@ -17,11 +17,11 @@ from aeorsync.cli.sync.messages import prefix_with_path
 from aeorsync.config.values import Exit
 from aeorsync.core.plurals import format_count
 from aeorsync.errors import StartupError
+from aeorsync.folder.guard import holds
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderState
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.plan import holds
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import redact

@@ -19,11 +19,11 @@ from aeorsync.core.paths import TreePath
 from aeorsync.core.plurals import format_count
 from aeorsync.errors import AeorError, BusyError, CorruptError, StartupError
 from aeorsync.folder.disk.root import SafeRoot
+from aeorsync.folder.guard import holds
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import StatusRecord
 from aeorsync.folder.model.events import Side
 from aeorsync.folder.on_demand.lost import recover_from_cache
-from aeorsync.folder.plan import holds
 from aeorsync.mount.cached_files import read_cached_file
 from aeorsync.runtime import command_lines, presence
 from aeorsync.runtime.clock import format_exact_time

@@ -18,13 +18,13 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError, BusyError, StartupError
+from aeorsync.folder.guard import holds
 from aeorsync.folder.ledger import heartbeat
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
 from aeorsync.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.folder.model.events import ProblemReason, Side
-from aeorsync.folder.plan import holds
 from aeorsync.runtime import command_lines, private_marker
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import redact

@@ -47,7 +47,7 @@ from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.remote.peer import PROBE_TIMEOUT_S, PeerClient
 from aeorsync.remote.trust import TLS_EXIT_CODE, MemberTrust
 from aeorsync.runtime import blocking
-from aeorsync.storage.records.accounts import Accounts
+from aeorsync.storage.access.accounts import Accounts
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import snapshots

@@ -24,8 +24,8 @@ from aeorsync.cluster.peers.records import (
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.rotation import Cleanup
 from aeorsync.core.auth.tokens import ROOT
-from aeorsync.storage.records.accounts import Accounts
-from aeorsync.storage.records.json_records import RecordEditor
+from aeorsync.storage.access.accounts import Accounts
+from aeorsync.storage.access.json_records import RecordEditor
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.node_metadata import NodeMetadataStore
 from aeorsync.storage.repository import Repository

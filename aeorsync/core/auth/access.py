@@ -284,7 +284,7 @@ class Access:
     shares: tuple[tuple[TreePath, int], ...] = ()
     # The path of each share, with its `BoundItem.former`.
     former_shares: tuple[tuple[str, tuple[tuple[str, int, int], ...]], ...] = ()
-    # See `storage.records.denied_past`. The first takes the arguments of `history_includes`, and
+    # See `storage.access.denied_past`. The first takes the arguments of `history_includes`, and
     # the second a path in the past tree of a request. Both are blocking.
     is_past_denied: Callable[[TreePath, int, int], bool] | None = field(
         default=None, compare=False

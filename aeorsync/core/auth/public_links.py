@@ -10,7 +10,7 @@ digest comes from random bytes that nobody has, so the page is the only way in. 
 the field and grant no access.
 
 *A link follows the file or directory, not the name.* The record holds the path and the identity of
-the shared item (`storage.records.bound_rules`). The link is suspended while the path is missing or
+the shared item (`storage.access.bound_rules`). The link is suspended while the path is missing or
 holds a different item.
 """
 

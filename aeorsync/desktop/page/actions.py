@@ -14,10 +14,10 @@ from aeorsync.desktop.page.bodies import read_json
 from aeorsync.desktop.page.commands import CommandFailedError, run_command
 from aeorsync.desktop.page.connections import Connections
 from aeorsync.errors import BadRequestError, StaleError, StartupError
+from aeorsync.folder.guard import holds
 from aeorsync.folder.ledger.journal import Hold
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Side
-from aeorsync.folder.plan import holds
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.redact import escape_unprintable, redact

@@ -7,7 +7,7 @@ A record covers everything at and below its path that has no synced state. It ha
     the path was ignored, and its rule has gone        `plan.withheld`         no
     its place on the server may have other readers     `plan.unsent`           yes
     a new home came with it in "Shared with me"        `plan.found_in_shares`  yes
-    the folder that it came from did not upload it     `moves.handover`        yes
+    the folder that it came from did not upload it     `siblings.handover`        yes
 
 The first cause stays, even if another one applies later.
 """

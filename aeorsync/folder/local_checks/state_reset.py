@@ -13,7 +13,7 @@ file may be older than the remote one, as in an old copy that is synced for the 
 disk that another computer also syncs. The server recognizes its earlier versions by content
 (`adopt_outdated_files`), and its current state then wins. After the folder or ledger was restored,
 this also applies to files that others have deleted and to leftover copies of resolved conflicts.
-After any other fresh start, `plan.stale_copies` finds the files that others have deleted.
+After any other fresh start, `guard.stale_copies` finds the files that others have deleted.
 
 A rollback is detected by the *generation*. The folder and the ledger both store it, and it is
 incremented in both after changes:
@@ -150,7 +150,7 @@ def discard_unreliable(
 
 
 def begin_fresh_start(ledger: Ledger, *, trusts_dates: bool = True) -> None:
-    """Make the next full pass search for `plan.stale_copies`. Blocking.
+    """Make the next full pass search for `guard.stale_copies`. Blocking.
 
     With ``trusts_dates``, files written after the last full pass are not stale copies.
     """
@@ -229,7 +229,7 @@ async def _find_local_only(
     copies = {path for path in new if looks_like_copy(local.name(path))}
     if is_rolled_back:
         return new, copies
-    # Other files that the server has deleted are left to `plan.stale_copies`.
+    # Other files that the server has deleted are left to `guard.stale_copies`.
     is_first_sync = bool(copies) and await blocking.run(_is_first_sync, context.ledger)
     if is_first_sync:
         return copies, copies

@@ -5,7 +5,7 @@
     a path whose event is still to come    a full pass follows     the disk is ahead of the watcher
     a deselected path                      it stays on the server  deselecting deletes nothing
 
-Both follow from rule *a move is not a deletion*, as does `moves.invalid_names`.
+Both follow from rule *a move is not a deletion*, as does `siblings.invalid_names`.
 """
 
 from collections.abc import Collection

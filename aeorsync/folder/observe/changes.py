@@ -27,7 +27,7 @@ A server that lists everything may be another node or a restore of an older back
 now have less access. An unlisted path was therefore not necessarily deleted, and `unseen` checks
 it. A server that does not prove that it belongs to the known cluster may be a different server
 altogether. The journal records that doubt, and if the server has never seen the synced versions,
-the user decides (`plan.deletion_guard`).
+the user decides (`guard.deletion_guard`).
 """
 
 from collections.abc import Collection, Container, Mapping, Sequence

@@ -10,7 +10,7 @@ is an ordinary partial pass. So an addition may be set aside unless a check need
                                                   would count the move as a deletion
     the user has to decide, or the synced state   those checks count or compare all files
       is in doubt
-    it is a fresh start, and the server has       `plan.stale_copies` counts all new files
+    it is a fresh start, and the server has       `guard.stale_copies` counts all new files
       deleted one of the local additions
     the folder is private or backs a mount,       their checks and reports are not made for slices
       or the pass is a dry run or a restore
@@ -46,6 +46,7 @@ from aeorsync.core.copy_names import looks_like_copy
 from aeorsync.core.home import SHARED_NAME
 from aeorsync.core.times import NS_PER_S
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.guard import stale_copies
 from aeorsync.folder.ledger import backlog, deselected
 from aeorsync.folder.ledger.backlog import Addition
 from aeorsync.folder.ledger.registry import ARRIVAL_SUFFIX, FolderRecord
@@ -55,7 +56,7 @@ from aeorsync.folder.model.local import LocalChange, LocalChanges
 from aeorsync.folder.model.remote import PendingChanges
 from aeorsync.folder.moves import detection
 from aeorsync.folder.pair import ScanScope, SyncPair
-from aeorsync.folder.plan import growing_directories, stale_copies, withheld
+from aeorsync.folder.plan import growing_directories, withheld
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, Ignore, PathFilter
 from aeorsync.folder.stages.equal_files import EqualFiles
 from aeorsync.folder.stages.new_remote_paths import NewRemotePaths

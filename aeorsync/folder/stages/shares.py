@@ -12,6 +12,7 @@ from aeorsync.core.home import SHARED_NAME
 from aeorsync.core.times import NS_PER_MS
 from aeorsync.errors import ConflictError, DeniedError, NotFoundError, UnavailableError
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.guard import holds, share_deletions
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Noted
@@ -19,7 +20,7 @@ from aeorsync.folder.model.local import LocalChanges
 from aeorsync.folder.model.options import RestorePass, RestoreStep
 from aeorsync.folder.model.remote import SharingServer, is_folder
 from aeorsync.folder.pair import SyncPair
-from aeorsync.folder.plan import holds, restoring, share_deletions
+from aeorsync.folder.plan import restoring
 from aeorsync.runtime import blocking, presence
 from aeorsync.runtime.command_lines import command_line
 

@@ -2,7 +2,7 @@
 
 A later confirmation changes no file, so the server sends no event for it. While the client holds
 deletions that came from the server, it polls for their confirmation; otherwise it sends nothing.
-The poll only starts a pass, in which the guard decides (`plan.deletion_guard`).
+The poll only starts a pass, in which the guard decides (`guard.deletion_guard`).
 """
 
 import asyncio
@@ -10,10 +10,10 @@ from contextlib import suppress
 from typing import Final
 
 from aeorsync.errors import AeorError
+from aeorsync.folder.guard import holds
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Side
 from aeorsync.folder.pair import SyncPair
-from aeorsync.folder.plan import holds
 from aeorsync.folder.watch.triggers import PassTriggers
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.pace import Pace

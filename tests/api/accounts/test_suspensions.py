@@ -2,9 +2,9 @@
 
 import pytest
 
-from aeorsync.storage.records import bound_rules, spared_folders
-from aeorsync.storage.records.accounts import KEY_SCHEMA
-from aeorsync.storage.records.json_records import RecordStore
+from aeorsync.storage.access import bound_rules, spared_folders
+from aeorsync.storage.access.accounts import KEY_SCHEMA
+from aeorsync.storage.access.json_records import RecordStore
 from tests.support.api.bindings import (
     NONE,
     READ,

@@ -318,7 +318,7 @@ def test_invalid_request_creates_no_link(call: NodeClient) -> None:
 def test_revoked_links_do_not_count_toward_the_key_limit(
     call: NodeClient, share: CreateLink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("aeorsync.storage.records.accounts.MAX_KEYS", 3)
+    monkeypatch.setattr("aeorsync.storage.access.accounts.MAX_KEYS", 3)
     put(call, "/docs/a")
     key = create_reader_key(call)["key"]
     for _ in range(5):

@@ -17,11 +17,11 @@ from aeorsync.core.auth.people import PasswordRecord
 from aeorsync.core.dots import author_mark_of_key
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import StartupError
+from aeorsync.storage.access.accounts import Accounts, new_root_key
 from aeorsync.storage.backup.activation import SERVICE_URL
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.maintenance.verify import verify
-from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.revocations import REVOKED_UNTIL
 from aeorsync.storage.store.base import PACKS_MISSING_SINCE

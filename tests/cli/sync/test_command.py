@@ -32,11 +32,11 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.folder.disk.root import RootGoneError
+from aeorsync.folder.guard.holds import MassDeletionError
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, FolderState, StatusRecord
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Outcome, Phase, PlannedAction, ProblemReason, Report, Side
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from aeorsync.folder.status import Status
 from aeorsync.folder.watch import retry

@@ -54,9 +54,9 @@ from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.server.endpoints import ENDPOINTS
+from aeorsync.storage.access.accounts import Accounts, new_root_key
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.maintenance.droppable_files import NO_DROPPABLE_FILES, DroppableFiles
-from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.policies import Policies
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository

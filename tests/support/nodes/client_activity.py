@@ -22,8 +22,8 @@ from weakref import WeakKeyDictionary
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.private.server import bounded_glob
 from aeorsync.errors import AeorError
+from aeorsync.folder.guard import holds
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.plan import holds
 from aeorsync.folder.session import FolderSync
 from aeorsync.folder.watch import confirmations
 from aeorsync.folder.watch.reported import ReportedChanges

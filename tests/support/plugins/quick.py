@@ -44,6 +44,7 @@ INCLUDED: Final = (
     "core",
     "desktop/test_alerts.py",
     "folder/disk",
+    "folder/guard",
     "folder/ledger",
     "folder/model",
     "folder/plan",

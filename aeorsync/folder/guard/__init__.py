@@ -1,0 +1,1 @@
+"""Holds mass deletions until the user decides. Begin with `deletion_guard`."""
