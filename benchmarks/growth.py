@@ -21,14 +21,14 @@ import msgspec
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import Content
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.compression import PLAIN
+from aeorsync.node.storage.store.embedded import EmbeddedStore
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import PLAIN
-from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.wire import blobs, framing
 from aeorsync.wire.sync import FRAMES_TYPE
 from benchmarks.arithmetic import exponent, percentile

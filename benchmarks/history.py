@@ -15,18 +15,18 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from aeorsync.cluster.members.version_cleanup import THINNING_INTERVAL_S
 from aeorsync.core.paths import parse
 from aeorsync.core.thinning import DAY_MS
 from aeorsync.core.versions import Content
+from aeorsync.node.cluster.members.version_cleanup import THINNING_INTERVAL_S
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.maintenance.thinning import remove_surplus_versions
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.embedded import EmbeddedStore
+from aeorsync.node.storage.tree.snapshot_records import REPLACED_PATH
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.maintenance.thinning import remove_surplus_versions
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.tree.snapshot_records import REPLACED_PATH
 from benchmarks.cluster import ask
 from benchmarks.folder import client, run
 from benchmarks.growth import disk_bytes, random_files

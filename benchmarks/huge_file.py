@@ -42,9 +42,9 @@ _TINY_CHUNKS: Final = (
     "chunking._get_chunker = lambda: chunker",
     "chunking.Chunking.longest = 2048",
     # Request more chunks at a time, or a download would take ten thousand requests.
-    "import aeorsync.folder.download.large_files as files; files._AVERAGE_CHUNK_SIZE = 4096",
+    "import aeorsync.device.folder.download.large_files as m; m._AVERAGE_CHUNK_SIZE = 4096",
     # Treat all stored chunks as old, as they are when an archived file is edited.
-    "import aeorsync.storage.store.embedded as store; store.TOUCH_MS = 0",
+    "import aeorsync.node.storage.store.embedded as store; store.TOUCH_MS = 0",
 )
 _EDITS: Final = 100
 _STEP_TIMEOUT_S: Final = 4 * 3600

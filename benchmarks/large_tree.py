@@ -10,14 +10,14 @@ import msgspec
 
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.tree.merkle import edit
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.random_ids import first_head, new_incarnation
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import Commit
+from aeorsync.node.storage.store.embedded import EmbeddedStore
+from aeorsync.node.storage.tree.views import NodeCache
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.random_ids import first_head, new_incarnation
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import Commit
-from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.tree.views import NodeCache
 from benchmarks.cluster import ask
 from benchmarks.measuring import (
     Figures,

@@ -20,18 +20,18 @@ from aeorsync.core.chunks.manifest import ReferenceListBuilder
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import Content
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.content.files import FileReader
+from aeorsync.node.storage.maintenance import verify
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.compression import PLAIN
+from aeorsync.node.storage.store.embedded import EmbeddedStore
+from aeorsync.node.storage.store.packs import MAGIC, RECORD_HEAD, Packs
+from aeorsync.node.storage.store.position_index import drop_position_index
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.content.files import FileReader
-from aeorsync.storage.maintenance import verify
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import PLAIN
-from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.store.packs import MAGIC, RECORD_HEAD, Packs
-from aeorsync.storage.store.position_index import drop_position_index
 
 CHUNK_BYTES: Final = 165_000
 CHUNKS_PER_PACK: Final = 6500

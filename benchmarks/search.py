@@ -15,15 +15,15 @@ from pathlib import Path
 from aeorsync.core.auth.access import EVERYTHING, Access, Op
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import from_key, parse
+from aeorsync.node.search import database
+from aeorsync.node.search.finder import Finder, FoundIn, SearchCursor, SearchFields, SearchQuery
+from aeorsync.node.search.index import SearchIndex
+from aeorsync.node.search.words import parse_query
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.embedded import EmbeddedStore
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.search import database
-from aeorsync.search.finder import Finder, FoundIn, SearchCursor, SearchFields, SearchQuery
-from aeorsync.search.index import SearchIndex
-from aeorsync.search.words import parse_query
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.embedded import EmbeddedStore
 from benchmarks.measuring import Figures, NodeProcess, WrongError, process_seconds, scaled
 from benchmarks.our_tools import Line
 

@@ -14,18 +14,18 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from aeorsync.api.file_events import EntriesPayload, EventEntry, encode_envelope
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.paths import parse
+from aeorsync.node.api.file_events import EntriesPayload, EventEntry, encode_envelope
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.compression import compress_chunk, unpack
+from aeorsync.node.storage.store.embedded import EmbeddedStore
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import compress_chunk, unpack
-from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.wire import framing
 from benchmarks import measuring
 from benchmarks.folder import make_small

@@ -15,12 +15,12 @@ from typing import Any
 from aeorsync.core.paths import parse
 from aeorsync.core.thinning import DAY_MS
 from aeorsync.core.versions import Content
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.embedded import EmbeddedStore
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.embedded import EmbeddedStore
 from benchmarks.arithmetic import ratio
 from benchmarks.history import Past, path_of
 from benchmarks.measuring import (

@@ -25,8 +25,8 @@ from pathlib import Path
 from typing import Any
 
 from aeorsync.core.delete_limit import DeleteLimit
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.session import FolderSync
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.session import FolderSync
 from aeorsync.runtime import blocking
 from tests.support.nodes.hosts import Host
 from tools.folders.trees import Tree, differences, walk

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 STATIC = Path(__file__).parents[1] / "aeorsync/console/static"
-DESKTOP_STATIC = Path(__file__).parents[1] / "aeorsync/desktop/page/static"
+DESKTOP_STATIC = Path(__file__).parents[1] / "aeorsync/device/desktop/page/static"
 ENGLISH = STATIC / "texts/en.json"
 COMMENT = re.compile(r"/\*\*.*?\*/|(?<!\S)// [^\n]*", re.DOTALL)
 TEXT = re.compile(r"(?<![\w`$/.-])t`")

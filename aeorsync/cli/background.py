@@ -3,8 +3,8 @@
 import sys
 from pathlib import Path
 
-from aeorsync.runtime.system import services
-from aeorsync.runtime.system.interface.services import ServiceError
+from aeorsync.system import services
+from aeorsync.system.interface.services import ServiceError
 
 
 def main() -> int | str:

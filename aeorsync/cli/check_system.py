@@ -15,10 +15,10 @@ from aeorsync.cli.commands import Commands, argument
 from aeorsync.cli.node_requests import JsonOption
 from aeorsync.cli.output.text import print_json
 from aeorsync.config.values import CommandError, Exit
-from aeorsync.folder.disk.temp_names import PREFIX
+from aeorsync.device.folder.disk.temp_names import PREFIX
 from aeorsync.runtime import randomness
-from aeorsync.runtime.system import checking, fallbacks, files
-from aeorsync.runtime.system.checking import Outcome, Result
+from aeorsync.system import checking, fallbacks, files
+from aeorsync.system.checking import Outcome, Result
 
 EPILOG: Final = """\
 Examples:

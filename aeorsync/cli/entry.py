@@ -5,7 +5,7 @@ import gc
 import sys
 
 from aeorsync.cli.loading import loading_modules
-from aeorsync.runtime.system import processes, terminal
+from aeorsync.system import processes, terminal
 
 
 def main() -> int:

@@ -16,7 +16,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.api.accounts.shares import SharesReply
+    from aeorsync.node.api.accounts.shares import SharesReply
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.devices import DevicesReply
 

@@ -231,8 +231,8 @@ def run_with_client[T](
         from aeorsync.client import AsyncClient  # noqa: PLC0415
         from aeorsync.client.call import connect  # noqa: PLC0415
         from aeorsync.config.roaming import roaming_for  # noqa: PLC0415
-        from aeorsync.runtime.system import processes  # noqa: PLC0415
-        from aeorsync.runtime.system.interface.processes import Signal  # noqa: PLC0415
+        from aeorsync.system import processes  # noqa: PLC0415
+        from aeorsync.system.interface.processes import Signal  # noqa: PLC0415
         from aeorsync.wire.headers import HOME  # noqa: PLC0415
 
     async def working() -> T:

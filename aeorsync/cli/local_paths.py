@@ -32,8 +32,8 @@ from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core import paths
 from aeorsync.core.home import SHARED_NAME
+from aeorsync.device.folder.ledger.registry import StatusRecord
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
-from aeorsync.folder.ledger.registry import StatusRecord
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.redact import escape_unprintable
 

@@ -7,8 +7,8 @@ from aeorsync.config.profiles import DEFAULT_PROFILE, Profiles
 from aeorsync.config.target import TargetNode
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import TreePath, is_inside, parse
-from aeorsync.folder.ledger.registry import FolderRegistry
-from aeorsync.service.mounts import mount_records
+from aeorsync.device.folder.ledger.registry import FolderRegistry
+from aeorsync.device.service.mounts import mount_records
 
 
 def other_login_hint(node: TargetNode, path: TreePath) -> str | None:

@@ -10,7 +10,7 @@ from aeorsync.config.settings import (
 )
 from aeorsync.errors import StartupError
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.runtime.system import terminal
+from aeorsync.system import terminal
 
 
 def ask_passphrase(root: str, *, is_new: bool = False) -> str:

@@ -13,7 +13,7 @@ Any other argument may be either; `cli.local_paths` decides.
 import os
 from pathlib import Path
 
-from aeorsync.runtime.system import user
+from aeorsync.system import user
 
 
 def is_url(text: str) -> bool:

@@ -7,8 +7,8 @@ from typing import Final
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.private.local import enclosing_private_folder
 from aeorsync.config.values import CommandError
+from aeorsync.device.service.user_records import user_registry
 from aeorsync.runtime import clock
-from aeorsync.service.user_records import user_registry
 
 _POLL_S: Final = 0.5
 _MAX_POLLS: Final = 30

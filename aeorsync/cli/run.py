@@ -11,7 +11,7 @@ from aeorsync.config.switches import DEBUG_VARIABLE, is_debug_enabled
 from aeorsync.config.values import CommandError, Exit
 from aeorsync.errors import AeorError, StartupError
 from aeorsync.runtime.redact import redact
-from aeorsync.runtime.system import terminal
+from aeorsync.system import terminal
 
 _DISK_FULL_ERRNOS: Final = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG}
 

@@ -64,10 +64,10 @@ def start(
 
     resources.reduce_gc_frequency()  # imported modules are never freed
     from aeorsync.cli.output import banner  # noqa: PLC0415
-    from aeorsync.cluster.members.join import MergeError  # noqa: PLC0415
+    from aeorsync.node.cluster.members.join import MergeError  # noqa: PLC0415
+    from aeorsync.node.server.first_contact import UnknownAuthorityError  # noqa: PLC0415
+    from aeorsync.node.server.node import ReadyInfo, run  # noqa: PLC0415
     from aeorsync.runtime import log  # noqa: PLC0415
-    from aeorsync.server.first_contact import UnknownAuthorityError  # noqa: PLC0415
-    from aeorsync.server.node import ReadyInfo, run  # noqa: PLC0415
 
     log.set_up(settings.log_format, level=logging.DEBUG if is_debug_enabled() else logging.INFO)
     for text in (*misspelled_variable_warnings(), *warn_if_in_synced_folder(settings.data)):
@@ -107,7 +107,7 @@ def start(
 def warn_if_in_synced_folder(data: Path) -> Iterator[str]:
     """Yield a warning if the data folder is inside one of this user's synced folders."""
     from aeorsync.config.xdg import app_directory  # noqa: PLC0415
-    from aeorsync.service.mounts import folders_and_mounts  # noqa: PLC0415
+    from aeorsync.device.service.mounts import folders_and_mounts  # noqa: PLC0415
 
     with suppress(StartupError, OSError):  # a service has no home
         known = folders_and_mounts(app_directory("XDG_STATE_HOME"), data.absolute())

@@ -35,12 +35,12 @@ from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.attention import NO_BACKUP_ADVICE, UNKNOWN_BACKUP
 
 if TYPE_CHECKING:
-    from aeorsync.api.cluster.status import StatusReply
-    from aeorsync.api.state.backups import BackupStatus
-    from aeorsync.cluster.members.absence import Return
+    from aeorsync.node.api.cluster.status import StatusReply
+    from aeorsync.node.api.state.backups import BackupStatus
+    from aeorsync.node.cluster.members.absence import Return
+    from aeorsync.node.search.service import SearchState
+    from aeorsync.node.storage.access.exposed_keys import ExposedKey
     from aeorsync.remote.admin import JsonOf
-    from aeorsync.search.service import SearchState
-    from aeorsync.storage.access.exposed_keys import ExposedKey
     from aeorsync.wire.attention import AttentionItem
     from aeorsync.wire.conflicts import ConflictsReply
     from aeorsync.wire.safety import SafetyReply
@@ -204,7 +204,7 @@ def _render_older_warnings(
 def _show_folders_instead(caller: RequestOptions, node: TargetNode, *, check: bool) -> int:
     """Print the status of the synced folders, unless the caller asked about a particular node."""
     from aeorsync.cli.sync.status import show_status  # noqa: PLC0415  # loads the registry
-    from aeorsync.service.folder_list import list_folders  # noqa: PLC0415
+    from aeorsync.device.service.folder_list import list_folders  # noqa: PLC0415
 
     attention = fetch_attention(node)
     if attention is None:

@@ -30,7 +30,7 @@ from aeorsync.core.regexes import lazy_regex
 from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError, StartupError
 from aeorsync.runtime import durable, presence
-from aeorsync.runtime.system import files, user
+from aeorsync.system import files, user
 
 DEFAULT_PROFILE: Final = "default"
 PROFILE_VARIABLE: Final = "AEORSYNC_PROFILE"

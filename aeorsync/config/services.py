@@ -4,7 +4,7 @@ import os
 from typing import Final
 
 from aeorsync.config.folders import CONFIG_VARIABLE, find_config_file
-from aeorsync.runtime.system import user
+from aeorsync.system import user
 
 _XDG_VARIABLES: Final = ("XDG_CONFIG_HOME", "XDG_STATE_HOME")
 

@@ -58,7 +58,7 @@ from aeorsync.core.replication.topology import Topology
 from aeorsync.core.suggestions import closest_name, unknown_name_message
 from aeorsync.core.thinning import KEEP_VERSIONS_S, MAX_KEEP_S
 from aeorsync.runtime.shared_location import SharedStoreLocation
-from aeorsync.runtime.system import files, user
+from aeorsync.system import files, user
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.limits import MAX_ACK_TIMEOUT_S, MAX_BANDWIDTH
 

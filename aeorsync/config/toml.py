@@ -7,7 +7,7 @@ from typing import Final
 from aeorsync.config.values import BACKSLASH_HINT, config_error
 from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 
 FILE_MAX_BYTES: Final = 1 << 20
 _UNESCAPED_WINDOWS_PATH: Final = r'"[A-Za-z]:\\[^\\]'

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Final
 
 from aeorsync.config import values
 from aeorsync.config.values import RawValue
-from aeorsync.runtime.system import user
+from aeorsync.system import user
 
 if TYPE_CHECKING:
-    from aeorsync.runtime.system.interface.user import DirectoryKind
+    from aeorsync.system.interface.user import DirectoryKind
 
 _KINDS: Final[Mapping[str, DirectoryKind]] = {
     "XDG_CONFIG_HOME": "config",

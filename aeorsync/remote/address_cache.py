@@ -24,7 +24,7 @@ from aeorsync.core.regexes import lazy_regex
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
 from aeorsync.runtime import durable, state_files
 from aeorsync.runtime.state_files import StateFileError
-from aeorsync.runtime.system import locks
+from aeorsync.system import locks
 from aeorsync.wire.addresses import AddressList
 from aeorsync.wire.limits import MIB
 

@@ -18,7 +18,7 @@ from typing import NamedTuple
 from aeorsync.core.auth.fingerprints import STORED_AUTHORITIES, fingerprint
 from aeorsync.errors import StartupError
 from aeorsync.remote.trust import load_trust, pinned_authority, subject_of
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 
 
 class _FileVersion(NamedTuple):

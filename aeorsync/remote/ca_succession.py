@@ -39,7 +39,7 @@ from aeorsync.remote.trust import (
     trust_cluster,
 )
 from aeorsync.runtime import blocking, durable
-from aeorsync.runtime.system import locks
+from aeorsync.system import locks
 from aeorsync.wire.limits import MIB
 from aeorsync.wire.rotation import MAX_ROTATIONS, ROTATIONS_PATH, RotationsReply, Succession
 

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 from aeorsync.core.addresses import replace_host
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime.concurrency.task_group import time_limit
-from aeorsync.runtime.system import network
+from aeorsync.system import network
 
 if TYPE_CHECKING:
     from zeroconf import Zeroconf

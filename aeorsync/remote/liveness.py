@@ -32,8 +32,8 @@ import msgspec
 from aeorsync.remote.http1 import Http1Connection
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.concurrency.task_group import loop_time
-from aeorsync.runtime.system import network
-from aeorsync.runtime.system.interface.network import DeliveryStatus
+from aeorsync.system import network
+from aeorsync.system.interface.network import DeliveryStatus
 from aeorsync.wire.headers import HEARTBEAT_HEADER, read_heartbeat_interval
 
 _CHECK_INTERVAL_S: Final = 2.0

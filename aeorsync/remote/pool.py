@@ -36,7 +36,7 @@ from aeorsync.remote.trust import (
 )
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.task_group import loop_time
-from aeorsync.runtime.system import network
+from aeorsync.system import network
 from aeorsync.wire.limits import MIB
 
 READ_BUFFER_SIZE: Final = MIB

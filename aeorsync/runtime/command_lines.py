@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from aeorsync.runtime.system import user
+from aeorsync.system import user
 
 
 class MountNames(NamedTuple):

@@ -16,8 +16,8 @@ from typing import Any, Final, Literal, Self
 
 from aeorsync.runtime import clock
 from aeorsync.runtime.sqlite_uri import sqlite_uri
-from aeorsync.runtime.system import volumes
-from aeorsync.runtime.system.interface.volumes import WalIndex
+from aeorsync.system import volumes
+from aeorsync.system.interface.volumes import WalIndex
 
 _WITHOUT_FILE: Final = ("", ":memory:")
 _STARTS_WRITING: Final = ("BEGIN IMMEDIATE", "PRAGMA wal_checkpoint")

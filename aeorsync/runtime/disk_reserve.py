@@ -4,7 +4,7 @@ import errno
 import os
 from typing import Final
 
-from aeorsync.runtime.system import volumes
+from aeorsync.system import volumes
 
 _MIN_RESERVE: Final = 32 << 20
 _MAX_RESERVE: Final = 256 << 20

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.runtime import presence, randomness
-from aeorsync.runtime.system import files
-from aeorsync.runtime.system.interface.files import FileDescriptor, ModesUnsupportedError
+from aeorsync.system import files
+from aeorsync.system.interface.files import FileDescriptor, ModesUnsupportedError
 
 _GROUP_AND_OTHER_BITS: Final = 0o077
 

@@ -1,6 +1,6 @@
 """Inspects directory entries that may be missing or unreadable. Blocking."""
 
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 
 
 def entry_exists(name: str, directory: int) -> bool:

@@ -8,7 +8,7 @@ from functools import cache
 
 from blake3 import blake3
 
-from aeorsync.runtime.system import processes
+from aeorsync.system import processes
 
 
 @cache

@@ -24,8 +24,8 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.runtime import durable
-from aeorsync.runtime.system import files
-from aeorsync.runtime.system.interface.files import FileDescriptor
+from aeorsync.system import files
+from aeorsync.system.interface.files import FileDescriptor
 
 FILE: Final = ".aeorsync-tmp-private"
 EXEMPTION: Final = ".aeorsync-tmp-not-private"

@@ -3,7 +3,7 @@
 import gc
 from typing import Final
 
-from aeorsync.runtime.system import processes
+from aeorsync.system import processes
 
 ARENAS: Final = 2
 """The number of malloc arenas that threads share. It matches the number of threads that run C code

@@ -15,8 +15,8 @@ from typing import IO, TYPE_CHECKING, Final
 from aeorsync.core.internal_files import SERVICE_LOG_HEADER
 from aeorsync.runtime import durable
 from aeorsync.runtime.clock import SystemClock, format_exact_time
-from aeorsync.runtime.system import files
-from aeorsync.runtime.system.interface.services import ServiceDefinition, ServiceManager
+from aeorsync.system import files
+from aeorsync.system.interface.services import ServiceDefinition, ServiceManager
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer

@@ -15,7 +15,7 @@ from contextlib import AbstractAsyncContextManager
 from typing import Final, Protocol, Self
 
 from aeorsync.core.hashing import Buffer
-from aeorsync.runtime.system import network
+from aeorsync.system import network
 
 MAX_BYTES_PER_ROUND: Final = 4 << 20
 """Bytes that a thread writes before it is free for other work."""

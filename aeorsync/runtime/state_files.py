@@ -18,7 +18,7 @@ import msgspec
 
 from aeorsync.errors import DECODE_ERRORS, BadRequestError, CorruptError
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 
 
 class StateFileError(CorruptError):

@@ -20,8 +20,8 @@ import msgspec
 
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.system import processes
-from aeorsync.runtime.system.interface.files import posix_error
+from aeorsync.system import processes
+from aeorsync.system.interface.files import posix_error
 
 CALL_TIMEOUT_S: Final = 600.0
 """The wall-clock timeout of one call, in seconds."""

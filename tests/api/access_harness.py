@@ -22,13 +22,13 @@ from aeorsync.core.auth.devices import as_device_key
 from aeorsync.core.auth.tokens import ROOT as ROOT_USER
 from aeorsync.core.auth.tokens import SYNC_SCOPE, SigningKey
 from aeorsync.core.paths import TreePath, parse
-from aeorsync.storage.access.accounts import new_root_key
-from aeorsync.storage.access.people import ShareTerms
-from aeorsync.storage.changes import operations
-from aeorsync.storage.changes.conditions import Conditions
-from aeorsync.storage.changes.operations import FileState, SymlinkState
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import Intent
+from aeorsync.node.storage.access.accounts import new_root_key
+from aeorsync.node.storage.access.people import ShareTerms
+from aeorsync.node.storage.changes import operations
+from aeorsync.node.storage.changes.conditions import Conditions
+from aeorsync.node.storage.changes.operations import FileState, SymlinkState
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.commit.intent import Intent
 from tests.support.api.nodes import RunningNode
 from tests.support.seeded import seeded_uuid
 

@@ -8,8 +8,8 @@ import httpx
 import msgspec
 
 from aeorsync.core.hashing import chunk_id, content_hash
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import compress_chunk, unpack
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.compression import compress_chunk, unpack
 from aeorsync.wire.blobs import CommitRequest
 from aeorsync.wire.framing import (
     Codec,

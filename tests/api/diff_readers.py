@@ -9,16 +9,16 @@ from typing import Any
 import msgspec
 from hypothesis import strategies as st
 
-from aeorsync.api.sync import diff
-from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.core.paths import from_key, parse
 from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.core.versions import Entry, Kind, decode_entry
 from aeorsync.errors import AeorError
-from aeorsync.storage.changes import operations as changes
-from aeorsync.storage.changes.operations import SymlinkState
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.repository import Repository
+from aeorsync.node.api.sync import diff
+from aeorsync.node.cluster.feed import ReaderFilter
+from aeorsync.node.storage.changes import operations as changes
+from aeorsync.node.storage.changes.operations import SymlinkState
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.repository import Repository
 from aeorsync.wire.framing import Decoder
 from aeorsync.wire.framing import Kind as Frame
 from aeorsync.wire.sync import DiffEnd, DiffHeader, DiffReply, DiffRequest, KeyedEntry

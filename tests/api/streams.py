@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import httpx
 import uvicorn
 
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.repository import Repository
 from tests.support.timing.loops import until
 
 if TYPE_CHECKING:

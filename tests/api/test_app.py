@@ -9,12 +9,12 @@ import pytest
 from starlette.responses import Response
 
 from aeorsync import __version__
-from aeorsync.api.app import App
-from aeorsync.api.web.endpoint import Audience, Call, Endpoint
-from aeorsync.api.web.json_body import parse_body
-from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.errors import BadRequestError, CorruptError, UnavailableError
-from aeorsync.server.endpoints import ENDPOINTS
+from aeorsync.node.api.app import App
+from aeorsync.node.api.web.endpoint import Audience, Call, Endpoint
+from aeorsync.node.api.web.json_body import parse_body
+from aeorsync.node.api.web.startup_gate import StartupGate
+from aeorsync.node.server.endpoints import ENDPOINTS
 from aeorsync.wire import limits
 from tests.support.api.nodes import NodeClient, client_of
 from tests.support.timing.clock import FakeClock

@@ -8,14 +8,14 @@ from unittest.mock import Mock
 
 import pytest
 
-from aeorsync.api.attention import node_entries, suspension_entries
-from aeorsync.api.state import damaged_files
-from aeorsync.api.state.backups import BackupMonitor
-from aeorsync.cluster.peers.records import PeerState, SyncStatus
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.errors import CorruptError
-from aeorsync.storage.backup.state import BackupState, write_state
-from aeorsync.storage.content import files as content_files
+from aeorsync.node.api.attention import node_entries, suspension_entries
+from aeorsync.node.api.state import damaged_files
+from aeorsync.node.api.state.backups import BackupMonitor
+from aeorsync.node.cluster.peers.records import PeerState, SyncStatus
+from aeorsync.node.storage.backup.state import BackupState, write_state
+from aeorsync.node.storage.content import files as content_files
 from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.public_address import PublicAddressStatus
 from tests.api.report_requests import report_body

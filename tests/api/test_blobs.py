@@ -8,12 +8,12 @@ from unittest.mock import patch
 import httpx
 import pytest
 
-from aeorsync.api import blobs
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.chunks.signature import chunk_signature, encode_delta
 from aeorsync.core.hashing import chunk_id, content_hash
-from aeorsync.storage.content.files import FileReader
-from aeorsync.storage.maintenance.collector import GRACE_MS
+from aeorsync.node.api import blobs
+from aeorsync.node.storage.content.files import FileReader
+from aeorsync.node.storage.maintenance.collector import GRACE_MS
 from aeorsync.wire import limits
 from aeorsync.wire.deltas import MAX_PARTS_REQUEST_IDS, Delta, encode_recipe, parse_parts
 from aeorsync.wire.framing import Codec, Kind, encode, encode_chunk
@@ -190,7 +190,7 @@ def test_stream_that_repeats_one_small_chunk_is_stopped_by_the_budget(call: Node
 
     budget = call.here.node.limits.budget
     budget.available = 10_000
-    with patch("aeorsync.api.bodies.frames._MIN_GROUP_BYTES", 1):
+    with patch("aeorsync.node.api.bodies.frames._MIN_GROUP_BYTES", 1):
         assert call.status("POST", "/blobs/chunks", content=body(), headers=FRAMES) == 429
     assert budget.available == 10_000
 

@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.core.hashing import chunk_id
-from aeorsync.storage.chunk_access import DAY_MS, LISTED_ACCESS_MS
+from aeorsync.node.storage.chunk_access import DAY_MS, LISTED_ACCESS_MS
 from aeorsync.wire.sync import IDS_TYPE
 from tests.api.blob_calls import (
     check,

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.api.state import chunk_access
-from aeorsync.storage.chunk_access import UPLOADED
+from aeorsync.node.api.state import chunk_access
+from aeorsync.node.storage.chunk_access import UPLOADED
 from tests.api.blob_calls import check, commit_files, file_entry, upload
 from tests.support.api.nodes import NodeClient, run_node_with_client
 

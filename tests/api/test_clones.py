@@ -15,7 +15,7 @@ import pytest
 from blake3 import blake3
 
 from aeorsync.core.hashing import chunk_id
-from aeorsync.runtime.system import clones
+from aeorsync.system import clones
 from aeorsync.wire.clones import CHUNK
 from tests.api.blob_calls import commit, file_entry
 from tests.support.api.nodes import NodeClient, Start, run_node_with_client
@@ -254,7 +254,7 @@ def test_requests_past_the_limits_are_refused_before_anything_is_borrowed(
 def test_a_caller_that_exceeds_the_rate_does_not_hinder_others(start: Start, place: Path) -> None:
     with (
         patch("aeorsync.wire.limits.MAX_CLONE_REQUESTS", 2),
-        patch("aeorsync.api.clones.loop_time", return_value=1.0),
+        patch("aeorsync.node.api.clones.loop_time", return_value=1.0),
     ):
         (place / "other").mkdir()
         call = start(place / "other")

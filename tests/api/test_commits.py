@@ -12,9 +12,9 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.etags import make_etag
 from aeorsync.core.hashing import HASH_SIZE, chunk_id, content_hash
 from aeorsync.core.paths import parse
-from aeorsync.storage.changes.operations import delete
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.content.files import FileReader
+from aeorsync.node.storage.changes.operations import delete
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.content.files import FileReader
 from aeorsync.wire import limits
 from aeorsync.wire.headers import format_etag
 from tests.api.blob_calls import (

@@ -2,8 +2,8 @@
 
 import pytest
 
-from aeorsync.api import events
 from aeorsync.core.auth.api_keys import KeyRule
+from aeorsync.node.api import events
 from tests.api.streams import ServedNode
 from tests.support.api.events import EVENTS, read_reported_paths, write
 from tests.support.storage.repositories import put_many

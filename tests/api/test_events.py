@@ -13,22 +13,22 @@ import pytest
 from msgspec.structs import replace
 from starlette.types import Message, Send
 
-from aeorsync.api import events, file_events
-from aeorsync.api.app import App
-from aeorsync.api.file_events import EventEntry, EventPage, FileEvent
-from aeorsync.api.operations import stats
-from aeorsync.api.web import sse, startup_gate
-from aeorsync.api.web.startup_gate import StartupGate
-from aeorsync.cluster.peers.sync_stats import SyncCompleted
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import parse
+from aeorsync.node.api import events, file_events
+from aeorsync.node.api.app import App
+from aeorsync.node.api.file_events import EventEntry, EventPage, FileEvent
+from aeorsync.node.api.operations import stats
+from aeorsync.node.api.web import sse, startup_gate
+from aeorsync.node.api.web.startup_gate import StartupGate
+from aeorsync.node.cluster.peers.sync_stats import SyncCompleted
+from aeorsync.node.server.endpoints import ENDPOINTS
+from aeorsync.node.storage.changes import operations
+from aeorsync.node.storage.commit.writer import Committed
 from aeorsync.remote.sse import EVENT_STREAM_HEADERS
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.server.endpoints import ENDPOINTS
-from aeorsync.storage.changes import operations
-from aeorsync.storage.commit.writer import Committed
 from aeorsync.wire.headers import HEARTBEAT_HEADER
 from tests.api.streams import ServedNode, serve_node
 from tests.support.api.events import EVENTS, paths, read_reported_paths, write
@@ -532,7 +532,7 @@ async def test_key_revoked_during_stream_setup_or_a_read_gets_no_later_event(
     there: ServedNode, path: str, step: str
 ) -> None:
     key, record = await asyncio.to_thread(there.here.make_key)
-    real, send = resolve_name(f"aeorsync.api.{step}"), AsyncMock()
+    real, send = resolve_name(f"aeorsync.node.api.{step}"), AsyncMock()
 
     async def late(*values: object) -> object:
         if "ready" in repr(send.mock_calls) or "sse" in step:
@@ -541,7 +541,7 @@ async def test_key_revoked_during_stream_setup_or_a_read_gets_no_later_event(
             await asyncio.to_thread(write, there, "/later")
         return await real(*values)
 
-    with patch(f"aeorsync.api.{step}", late):
+    with patch(f"aeorsync.node.api.{step}", late):
         stream = open_stream(there.here.app, key, send, path)
         await until(lambda: "ready" in repr(send.mock_calls))
         await asyncio.to_thread(write, there, "/later-too")

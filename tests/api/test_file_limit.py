@@ -7,10 +7,10 @@ import httpx
 import pytest
 
 from aeorsync.core.paths import join
-from aeorsync.storage.content.files import FileReader
-from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.node_metadata import NODES
-from aeorsync.storage.records.record_cache import put_record
+from aeorsync.node.storage.content.files import FileReader
+from aeorsync.node.storage.records.members import Members
+from aeorsync.node.storage.records.node_metadata import NODES
+from aeorsync.node.storage.records.record_cache import put_record
 from aeorsync.wire import limits
 from tests.api.blob_calls import commit, file_entry, hex_ids, upload
 from tests.support.api.nodes import NodeClient, Start

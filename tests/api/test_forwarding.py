@@ -11,9 +11,9 @@ from unittest.mock import patch
 import httpx
 import pytest
 
-from aeorsync.api.forwarding import _sign_origin
-from aeorsync.api.web.cors import Cors
 from aeorsync.core.auth.codes import InvitationCode
+from aeorsync.node.api.forwarding import _sign_origin
+from aeorsync.node.api.web.cors import Cors
 from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.wire.invitations import Invitee
 from tests.api.streams import NO_TRUST, ServedNode, serve_node
@@ -156,7 +156,7 @@ async def test_unreachable_leader_gives_a_clear_error(
         assert (reply.status_code, reply.json()["code"]) == (503, "SERVICE_UNAVAILABLE")
         return reply.json()["error"]
 
-    monkeypatch.setattr("aeorsync.api.forwarding._EMPTY_STREAM_S", 0)
+    monkeypatch.setattr("aeorsync.node.api.forwarding._EMPTY_STREAM_S", 0)
     with socket.socket() as deaf:
         deaf.bind(("127.0.0.1", 0))
         both.other.here.node.leader.address = f"http://127.0.0.1:{deaf.getsockname()[1]}"

@@ -7,10 +7,10 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.api.file_events import CONFLICT, EventEntry, FileEvent
-from aeorsync.api.web import sse
-from aeorsync.cluster import feed
 from aeorsync.core.auth.api_keys import KeyRule
+from aeorsync.node.api.file_events import CONFLICT, EventEntry, FileEvent
+from aeorsync.node.api.web import sse
+from aeorsync.node.cluster import feed
 from tests.api.blob_calls import hex_ids
 from tests.api.diff_readers import paths_by_change
 from tests.api.streams import ServedNode, Stream

@@ -2,11 +2,11 @@
 
 import pytest
 
-from aeorsync.api.sync.diff_page import DiffPage
 from aeorsync.core.chunks.packed import PackedIds
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.paths import parse, to_key
-from aeorsync.storage.content.assembly import FilePlan, KnownHashes
+from aeorsync.node.api.sync.diff_page import DiffPage
+from aeorsync.node.storage.content.assembly import FilePlan, KnownHashes
 from tests.api.blob_calls import (
     commit,
     commit_files,

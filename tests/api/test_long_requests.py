@@ -2,8 +2,8 @@
 
 from unittest.mock import patch
 
-from aeorsync.api.files import change_groups
-from aeorsync.api.state import caller_limits
+from aeorsync.node.api.files import change_groups
+from aeorsync.node.api.state import caller_limits
 from tests.api.api_requests import advance_clock, put_files
 from tests.support.api.nodes import NodeClient
 

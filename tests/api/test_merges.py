@@ -5,12 +5,12 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.cli.files.history import history_lines
-from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import parse
 from aeorsync.core.private.layout import KDF_FILE
-from aeorsync.server import merging
-from aeorsync.server.merging import ConflictMerger
+from aeorsync.node.cluster.peers.scope import WriteRights
+from aeorsync.node.server import merging
+from aeorsync.node.server.merging import ConflictMerger
 from tests.api.conflict_requests import conflict_paths, get_conflict, resolve_conflict
 from tests.support.api.nodes import NodeClient
 from tests.support.messages import assert_mentions
@@ -181,7 +181,9 @@ def test_a_node_never_merges_the_files_of_a_private_folder(call: NodeClient):
 
 def test_a_merge_waits_for_content_that_no_reachable_node_has(call: NodeClient):
     diverge(call)
-    with patch("aeorsync.api.past_versions._incomplete_contents", lambda _, found: iter(found)):
+    with patch(
+        "aeorsync.node.api.past_versions._incomplete_contents", lambda _, found: iter(found)
+    ):
         assert reason(call) == "unavailable"
 
 

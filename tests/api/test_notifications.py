@@ -11,10 +11,10 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.api.attention import notifier
 from aeorsync.errors import DiskFullError
+from aeorsync.node.api.attention import notifier
+from aeorsync.node.storage.records.notifications import NotificationRecords
 from aeorsync.remote import notifications
-from aeorsync.storage.records.notifications import NotificationRecords
 from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.node_reports import BatchProgress, NodeReport, Shortfall
 from tests.support.api.nodes import NodeClient

@@ -3,7 +3,7 @@
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import SYSTEM
 from aeorsync.core.versions import contents_of, decode_entry
-from aeorsync.storage.chunk_access import file_chunk_ids
+from aeorsync.node.storage.chunk_access import file_chunk_ids
 from tests.api.blob_calls import commit_framed, file_entry
 from tests.support.api.nodes import NodeClient
 from tests.support.api.peers import EDGE, OTHER, PeerClient, call

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from aeorsync.core.private import layout
-from aeorsync.search.formats import extractor_for
+from aeorsync.node.search.formats import extractor_for
 from tests.api.api_requests import advance_clock
 from tests.support.api.dav import LOCK_BODY, Dav, dav
 from tests.support.api.nodes import NodeClient

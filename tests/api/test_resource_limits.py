@@ -9,14 +9,14 @@ import httpx
 import msgspec
 import pytest
 
-from aeorsync.api import commits
-from aeorsync.api.files import fetch
-from aeorsync.api.files.fetch import FetchRequest
-from aeorsync.api.state import caller_limits
-from aeorsync.api.state.caller_limits import MIN_INLINE_ROWS, WalkLimit
 from aeorsync.core.globs import Glob
 from aeorsync.errors import TooLargeError
-from aeorsync.storage.repository import Repository
+from aeorsync.node.api import commits
+from aeorsync.node.api.files import fetch
+from aeorsync.node.api.files.fetch import FetchRequest
+from aeorsync.node.api.state import caller_limits
+from aeorsync.node.api.state.caller_limits import MIN_INLINE_ROWS, WalkLimit
+from aeorsync.node.storage.repository import Repository
 from aeorsync.wire import framing, limits
 from aeorsync.wire.sync import FRAMES_TYPE
 from tests.support.api.nodes import NodeClient

@@ -9,8 +9,8 @@ import httpx
 import pytest
 from blake3 import blake3
 
-from aeorsync.server import http1
-from aeorsync.server.http1 import BoundedProtocol
+from aeorsync.node.server import http1
+from aeorsync.node.server.http1 import BoundedProtocol
 from aeorsync.wire.limits import MIB
 from tests.api.streams import NO_TRUST, ServedNode, serve_node
 from tests.support.api.nodes import NodeClient

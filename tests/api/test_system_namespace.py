@@ -8,8 +8,8 @@ import pytest
 from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.core.paths import parse
 from aeorsync.errors import NotFoundError
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.changes.permissions import require_create, require_put
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.changes.permissions import require_create, require_put
 from tests.api.api_requests import put_files, put_symlink
 from tests.support.api.people import sign_in
 

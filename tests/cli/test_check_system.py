@@ -11,8 +11,8 @@ import pytest
 
 from aeorsync import __version__
 from aeorsync.config.values import Exit
-from aeorsync.runtime.system import checking, fallbacks, files, volumes
-from aeorsync.runtime.system.linux import rename
+from aeorsync.system import checking, fallbacks, files, volumes
+from aeorsync.system.linux import rename
 from tests.support.commands.in_process import Call
 from tests.support.disks.mounts import disk
 

@@ -10,7 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.runtime.system import services
+from aeorsync.system import services
 from tests.support.commands.catalog import COMMANDS, JSON_COMMANDS
 from tests.support.commands.in_process import Call
 from tests.support.loopback.ports import REFUSING_URL

@@ -15,9 +15,9 @@ from tests.support.loopback.ports import REFUSING_URL
 from tests.support.nodes.processes import NodeProcess
 
 SLOW_MODULES = {
-    "aeorsync.folder",
-    "aeorsync.server",
-    "aeorsync.storage",
+    "aeorsync.device.folder",
+    "aeorsync.node.server",
+    "aeorsync.node.storage",
     "cryptography",
     "nacl",
     "prompt_toolkit",
@@ -30,28 +30,28 @@ SLOW_MODULES = {
 """Modules that a command with a single request to a server must not import."""
 INDIRECT_MODULES = {"click", "pydantic", "pygments", "rich.console"}
 """Slow modules that dependencies import: typer to convert a value, and httpx for its own tool."""
-SYNC_MODULES = {"aeorsync.folder", "sqlite3", "uvloop"}
+SYNC_MODULES = {"aeorsync.device.folder", "sqlite3", "uvloop"}
 """Slow modules that syncing a folder requires."""
 TRANSFER_MODULES = {
-    "aeorsync.folder.chunks",
-    "aeorsync.folder.conflicts",
-    "aeorsync.folder.download.local_writer",
-    "aeorsync.folder.stages.execute",
-    "aeorsync.folder.upload",
+    "aeorsync.device.folder.chunks",
+    "aeorsync.device.folder.conflicts",
+    "aeorsync.device.folder.download.local_writer",
+    "aeorsync.device.folder.stages.execute",
+    "aeorsync.device.folder.upload",
     "aeorsync.runtime.compression",
 }
 """Modules that only a pass with changes requires."""
 OCCASIONAL_MODULES = {
     "aeorsync.cli.output.text",
     "aeorsync.cli.server_options",
-    "aeorsync.service.watcher",
+    "aeorsync.device.service.watcher",
     "aeorsync.client.calls.events",
     "aeorsync.client.model",
     "aeorsync.client.private",
     "aeorsync.config.settings",
-    "aeorsync.folder.plan.git_merge",
-    "aeorsync.folder.watch.triggers",
-    "aeorsync.folder.watch.watch",
+    "aeorsync.device.folder.plan.git_merge",
+    "aeorsync.device.folder.watch.triggers",
+    "aeorsync.device.folder.watch.watch",
     "aeorsync.remote.roaming_pool",
     "aeorsync.wire.conflicts",
     "anyio",
@@ -110,7 +110,7 @@ def test_syncing_a_plain_folder_loads_what_it_needs(tmp_path: Path) -> None:
     assert list((tmp_path / "state").rglob("ledger.sqlite3"))
     assert names >= TRANSFER_MODULES
     assert not names & (SLOW_MODULES - SYNC_MODULES | {"aeorsync.cli.output.text"})
-    assert "aeorsync.folder.sync_pass" in idle
+    assert "aeorsync.device.folder.sync_pass" in idle
     assert not idle & (SLOW_MODULES - SYNC_MODULES | TRANSFER_MODULES | OCCASIONAL_MODULES)
 
 

@@ -24,7 +24,7 @@ from tests.support.messages import assert_mentions
 def serve(monkeypatch: pytest.MonkeyPatch) -> Mock:
     """Replace the function that runs a node with a mock."""
     server = Mock(**{"run.return_value": Exit.OK}, Ready=object)
-    monkeypatch.setitem(sys.modules, "aeorsync.server.node", server)
+    monkeypatch.setitem(sys.modules, "aeorsync.node.server.node", server)
     return server.run
 
 

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.values import Exit
-from aeorsync.runtime.system import fuse
-from aeorsync.runtime.system.macos import fuse as unsupported
+from aeorsync.system import fuse
+from aeorsync.system.macos import fuse as unsupported
 from tests.support.commands.in_process import Call
 from tests.support.loopback.ports import REFUSING_URL
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from unittest.mock import Mock, patch
 
 from aeorsync.client.calls.downloads import PartialDownload
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 
 
 def test_downloads_get_their_final_names_one_at_a_time(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from aeorsync.client.calls.downloads import TEMP_PREFIX, PartialDownload
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import BusyError, ConflictError, CorruptError, NotFoundError
-from aeorsync.runtime.system import volumes
+from aeorsync.system import volumes
 from tests.support.folders.hostile import HostileServer, diff_page, file_entry, link_entry
 from tests.support.timing.loops import run
 from tools.fuzz.bad_names import NAMES, Verdict

@@ -12,7 +12,7 @@ IMPORT_EVERY_MODULE = """
 import contextlib, importlib, pkgutil
 import aeorsync
 
-skipped = ("aeorsync.__main__", "aeorsync.runtime.system.")  # the rest imports this system's parts
+skipped = ("aeorsync.__main__", "aeorsync.system.")  # the rest imports this system's parts
 for module in pkgutil.walk_packages(aeorsync.__path__, "aeorsync."):
     if not module.name.startswith(skipped):
         with contextlib.suppress(ModuleNotFoundError):  # the extras need not be installed

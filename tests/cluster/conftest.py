@@ -5,9 +5,9 @@ from contextlib import closing
 
 import pytest
 
-from aeorsync.cluster.connections import peer_connection as peer_connection_module
-from aeorsync.cluster.connections import session
-from aeorsync.storage.repository import Repository
+from aeorsync.node.cluster.connections import peer_connection as peer_connection_module
+from aeorsync.node.cluster.connections import session
+from aeorsync.node.storage.repository import Repository
 from tests.cluster.pairs import B, C, Network
 from tests.support.cluster.peer import FakePeer
 from tests.support.storage.repositories import memory_repository

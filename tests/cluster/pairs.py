@@ -9,28 +9,28 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from aeorsync.cluster.connections.context import PeerConnectionContext
-from aeorsync.cluster.connections.peer_connection import PeerConnection
-from aeorsync.cluster.connections.session import keep_connected
-from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.records import (
+from aeorsync.core.paths import parse
+from aeorsync.core.versions import Content
+from aeorsync.errors import ConflictError
+from aeorsync.node.cluster.connections.context import PeerConnectionContext
+from aeorsync.node.cluster.connections.peer_connection import PeerConnection
+from aeorsync.node.cluster.connections.session import keep_connected
+from aeorsync.node.cluster.member import Member
+from aeorsync.node.cluster.peers.records import (
     CursorRecord,
     PeerConnectionRecord,
     PeerConnectionStore,
     PeerState,
     SyncStatus,
 )
-from aeorsync.core.paths import parse
-from aeorsync.core.versions import Content
-from aeorsync.errors import ConflictError
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.commit.writer import Committed
+from aeorsync.node.storage.records.node_metadata import NodeMetadata
+from aeorsync.node.storage.repository import Repository
 from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.commit.writer import Committed
-from aeorsync.storage.records.node_metadata import NodeMetadata
-from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import PeerSettings
 from tests.support.aeordb.versionless import versionless_peers
 from tests.support.cluster.cycles import context

@@ -9,13 +9,13 @@ from typing import Any
 
 import pytest
 
-from aeorsync.cluster import content_fetcher as source_module
-from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import UnavailableError
-from aeorsync.storage.content.files import LostChunkError
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import LOST_CHUNKS
+from aeorsync.node.cluster import content_fetcher as source_module
+from aeorsync.node.cluster.content_fetcher import ContentFetcher
+from aeorsync.node.storage.content.files import LostChunkError
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import LOST_CHUNKS
 from aeorsync.wire.framing import Chunk, Codec, encode_chunk
 from tests.storage.stores import lose_chunks
 from tests.support.cluster.fake_placement import FakePlacement

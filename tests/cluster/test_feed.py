@@ -7,18 +7,18 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.cluster import feed
-from aeorsync.cluster.feed import (
+from aeorsync.core.globs import Filter
+from aeorsync.core.paths import from_key, parse, to_key
+from aeorsync.core.versions import Kind
+from aeorsync.node.cluster import feed
+from aeorsync.node.cluster.feed import (
     PathChangeSpan,
     ReaderFilter,
     change_spans_by_path,
     deleted_kinds,
     read_page,
 )
-from aeorsync.core.globs import Filter
-from aeorsync.core.paths import from_key, parse, to_key
-from aeorsync.core.versions import Kind
-from aeorsync.storage.store.base import Change
+from aeorsync.node.storage.store.base import Change
 from tests.support.storage.repositories import memory_repository, put_many
 
 FILE, FOLDER, LINK, NONE = Kind.FILE, Kind.DIRECTORY, Kind.SYMLINK, 0

@@ -4,7 +4,7 @@ from types import SimpleNamespace as Fake
 
 import pytest
 
-from aeorsync.cluster.member import Member
+from aeorsync.node.cluster.member import Member
 
 
 @pytest.mark.parametrize(

@@ -3,17 +3,17 @@
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.api.sync import diff
-from aeorsync.cluster.feed import ReaderFilter
-from aeorsync.cluster.inline import (
+from aeorsync.core.hashing import chunk_id
+from aeorsync.core.replication.cursors import Cursor
+from aeorsync.node.api.sync import diff
+from aeorsync.node.cluster.feed import ReaderFilter
+from aeorsync.node.cluster.inline import (
     INLINE_FILE_LIMIT,
     MAX_INLINE_BYTES,
     inline_frames,
     store_inline,
 )
-from aeorsync.core.hashing import chunk_id
-from aeorsync.core.replication.cursors import Cursor
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.repository import Repository
 from aeorsync.wire import framing
 from aeorsync.wire.framing import Chunk, Codec, Decoder, encode_chunk, parse_chunk
 from tests.support.cluster.cycles import cycle, random_bytes

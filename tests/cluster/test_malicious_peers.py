@@ -11,15 +11,15 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from aeorsync.cluster.pull import plan
-from aeorsync.cluster.pull.plan import make_plan
-from aeorsync.cluster.pull.transfer import BATCH_BYTES
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.hlc import MAX_AHEAD_MS, make_stamp
 from aeorsync.core.versions import Content, Entry, Kind, Version, encode_entry, pack_references
 from aeorsync.errors import AeorError, BadRequestError, UnavailableError
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import StoredChunk
+from aeorsync.node.cluster.pull import plan
+from aeorsync.node.cluster.pull.plan import make_plan
+from aeorsync.node.cluster.pull.transfer import BATCH_BYTES
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import StoredChunk
 from aeorsync.wire import framing
 from aeorsync.wire.framing import Codec, encode, encode_chunk
 from aeorsync.wire.limits import MAX_CHUNK, MAX_FILE, MAX_REPLICATED_FILE
@@ -277,7 +277,7 @@ def test_zero_length_chunk_reference_is_rejected(
 def test_a_file_cut_into_too_many_chunks_is_refused(
     ours: Repository, malicious_peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("aeorsync.cluster.pull.lookup.MAX_FILE_CHUNKS", 100)
+    monkeypatch.setattr("aeorsync.node.cluster.pull.lookup.MAX_FILE_CHUNKS", 100)
     body = pack_references([(i.to_bytes(32), 1) for i in range(1, 102)])
     assert "more chunks" in rejection_reason(
         ours, malicious_peer, manifest(malicious_peer, body, 101)
@@ -339,7 +339,7 @@ def test_failure_of_one_worker_ends_the_cycle_with_its_error(
     error: type[AeorError],
     words: str,
 ) -> None:
-    monkeypatch.setattr("aeorsync.cluster.pull.transfer.BATCH_IDS", 1)
+    monkeypatch.setattr("aeorsync.node.cluster.pull.transfer.BATCH_IDS", 1)
     sent, honest = count(1), malicious_peer.chunk
     malicious_peer.chunk = lambda chunk: frame if next(sent) == 3 else honest(chunk)
     with pytest.raises(error, match=words):

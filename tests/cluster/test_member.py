@@ -5,16 +5,16 @@ import asyncio
 import msgspec
 import pytest
 
-from aeorsync.cluster import on_demand
-from aeorsync.cluster.connections import peer_connection as peer_connection_module
-from aeorsync.cluster.connections import registry, session
-from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.records import Direction, PeerConnectionStore
 from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFoundError
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.node_metadata import NodeMetadata
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.tree.views import View
+from aeorsync.node.cluster import on_demand
+from aeorsync.node.cluster.connections import peer_connection as peer_connection_module
+from aeorsync.node.cluster.connections import registry, session
+from aeorsync.node.cluster.member import Member
+from aeorsync.node.cluster.peers.records import Direction, PeerConnectionStore
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.records.node_metadata import NodeMetadata
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.tree.views import View
 from aeorsync.wire.peers import PeerSettings
 from tests.cluster.pairs import (
     NOW,

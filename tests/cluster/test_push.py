@@ -11,14 +11,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from aeorsync.cluster import feed, push
-from aeorsync.cluster.peers.records import PeerConnectionStore
-from aeorsync.cluster.push import PushReport, run_push
-from aeorsync.cluster.push_receiver import PushPolicy
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.errors import BadRequestError, UnavailableError
-from aeorsync.storage.repository import Repository
+from aeorsync.node.cluster import feed, push
+from aeorsync.node.cluster.peers.records import PeerConnectionStore
+from aeorsync.node.cluster.push import PushReport, run_push
+from aeorsync.node.cluster.push_receiver import PushPolicy
+from aeorsync.node.storage.repository import Repository
 from aeorsync.wire import limits
 from tests.api.diff_readers import Operation, operations, perform
 from tests.cluster.pairs import MIB, put_each, versions_in_conflict

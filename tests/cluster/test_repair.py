@@ -8,17 +8,17 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.cluster.pull.cycle import apply_entries
-from aeorsync.cluster.repair import RepairReport, run_first_cycle, run_repair
 from aeorsync.core.hashing import node_id
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.tree.merkle import edit
 from aeorsync.core.tree.nodes import Node, encode_node
 from aeorsync.errors import BadRequestError, CorruptError
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import Commit
-from aeorsync.storage.store.embedded import EmbeddedStore
+from aeorsync.node.cluster.pull.cycle import apply_entries
+from aeorsync.node.cluster.repair import RepairReport, run_first_cycle, run_repair
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import Commit
+from aeorsync.node.storage.store.embedded import EmbeddedStore
 from aeorsync.wire.framing import Kind, encode
 from tests.cluster.pairs import put_each, versions_in_conflict
 from tests.support.cluster.cycles import context, put_large, random_bytes, remove
@@ -93,7 +93,7 @@ def test_few_differences_in_a_large_tree_cost_few_round_trips_and_bytes(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
-        "aeorsync.storage.commit.draft._MAX_CACHED_ENTRIES", 1000
+        "aeorsync.node.storage.commit.draft._MAX_CACHED_ENTRIES", 1000
     )  # simulate a larger tree
     names = [f"/folder{i % 40}/file{i:05d}" for i in range(3000)]
     put_many(theirs, names)
@@ -169,8 +169,8 @@ def test_first_cycle_compares_similar_trees_and_lists_dissimilar_ones(
     shows_tree: bool,
     is_compared: bool,
 ) -> None:
-    monkeypatch.setattr("aeorsync.cluster.repair._SMALL_LISTING", 100)
-    monkeypatch.setattr("aeorsync.cluster.repair.NODES_PER_REQUEST", 4)
+    monkeypatch.setattr("aeorsync.node.cluster.repair._SMALL_LISTING", 100)
+    monkeypatch.setattr("aeorsync.node.cluster.repair.NODES_PER_REQUEST", 4)
     peer.status = {} if shows_tree else {"/sync/nodes": (404, b"")}
     put_many(theirs, [f"/both/{number}" for number in range(150)])
     pull(ours, theirs)

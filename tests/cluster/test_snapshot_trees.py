@@ -6,19 +6,19 @@ from itertools import count
 
 import pytest
 
-from aeorsync.cluster import snapshot_trees
-from aeorsync.cluster.content_fetcher import ContentFetcher
-from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.core.hashing import node_id
 from aeorsync.core.paths import join
 from aeorsync.core.tree.nodes import Node, encode_node
 from aeorsync.core.versions import Entry, decode_entry, encode_entry
-from aeorsync.storage.changes.operations import FileState, delete, put_file
-from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.marking import GarbageMarker
-from aeorsync.storage.maintenance.verify import verify
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, retained_roots
+from aeorsync.node.cluster import snapshot_trees
+from aeorsync.node.cluster.content_fetcher import ContentFetcher
+from aeorsync.node.cluster.snapshot_trees import SnapshotTreeFetcher
+from aeorsync.node.storage.changes.operations import FileState, delete, put_file
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
+from aeorsync.node.storage.maintenance.marking import GarbageMarker
+from aeorsync.node.storage.maintenance.verify import verify
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots.snapshots import SNAPSHOTS, retained_roots
 from tests.cluster.pairs import put_each
 from tests.support.cluster.cycles import cycle, put_large, random_bytes, remove
 from tests.support.cluster.peer import FakePeer

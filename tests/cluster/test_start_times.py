@@ -4,10 +4,10 @@ from random import Random
 
 import pytest
 
-from aeorsync.cluster.repair import run_repair
 from aeorsync.core.hlc import wall_ms
 from aeorsync.core.start_times import predates_start
-from aeorsync.storage.repository import Repository
+from aeorsync.node.cluster.repair import run_repair
+from aeorsync.node.storage.repository import Repository
 from tests.support.cluster.cycles import context, cycle, remove
 from tests.support.cluster.peer import FakePeer
 from tests.support.storage.repositories import entry_at, files, get, pull, put

@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config import settings_file
+from aeorsync.device.folder.scan import patterns
+from aeorsync.device.service.selection import exclusion_pattern
 from aeorsync.errors import StartupError
-from aeorsync.folder.scan import patterns
-from aeorsync.service.selection import exclusion_pattern
 
 TEXT = """\
 # My folders

@@ -13,8 +13,8 @@ from playwright.sync_api import Browser, Locator, Page, Route, expect
 
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.codes import InvitationCode
+from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.remote.invitations import redeem_invitation
-from aeorsync.storage.data_folder import DataFolder
 from aeorsync.wire.invitations import Invitee
 from tests.support.console.actions import choose_row_action, expect_text, make_key, press
 from tests.support.console.browser import (

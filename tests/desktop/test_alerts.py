@@ -5,14 +5,14 @@ from typing import Any
 
 import pytest
 
-from aeorsync.desktop import instance
-from aeorsync.desktop.alerts import DAY_MS, GRACE_S, AlertHistory, find_alerts
-from aeorsync.desktop.summary import Badge, summarize
-from aeorsync.folder.ledger.registry import FolderState, StoredProblem
-from aeorsync.folder.ledger.user_pauses import Pause, PauseReason
-from aeorsync.folder.model.events import Conflicted, Side
-from aeorsync.service.folder_list import FolderList, HeldDeletions, ListedFolder
-from aeorsync.service.folder_status import ClientState
+from aeorsync.device.desktop import instance
+from aeorsync.device.desktop.alerts import DAY_MS, GRACE_S, AlertHistory, find_alerts
+from aeorsync.device.desktop.summary import Badge, summarize
+from aeorsync.device.folder.ledger.registry import FolderState, StoredProblem
+from aeorsync.device.folder.ledger.user_pauses import Pause, PauseReason
+from aeorsync.device.folder.model.events import Conflicted, Side
+from aeorsync.device.service.folder_list import FolderList, HeldDeletions, ListedFolder
+from aeorsync.device.service.folder_status import ClientState
 from tests.support.desktop.alerts import NOW, PAUSED, folder
 
 METERED = Pause(PauseReason.METERED, NOW, NOW + 90_000)

@@ -10,7 +10,7 @@ import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.folder.ledger.user_pauses import METERED_PAUSE_S, Pauses
+from aeorsync.device.folder.ledger.user_pauses import METERED_PAUSE_S, Pauses
 from tests.support.commands.machines import SYSTEMCTL, Make, machine
 from tests.support.commands.processes import hosts
 from tests.support.desktop.session import DesktopSession
@@ -22,7 +22,7 @@ __all__ = ["hosts", "machine"]
 MARKUP_NAME = "<b>a&b <i>.md"
 COUNT_OPEN_FILES = """
 import os
-from aeorsync.desktop.notifier import Notifier
+from aeorsync.device.desktop.notifier import Notifier
 notifier = Notifier()
 for _ in range(10):
     assert not notifier.show("title", "text")

@@ -11,10 +11,10 @@ from types import ModuleType
 
 import pytest
 
-from aeorsync.runtime.system.interface.desktop import EntrySettings
-from aeorsync.runtime.system.linux import desktop as linux
-from aeorsync.runtime.system.macos import desktop as macos
-from aeorsync.runtime.system.posix import desktop as posix
+from aeorsync.system.interface.desktop import EntrySettings
+from aeorsync.system.linux import desktop as linux
+from aeorsync.system.macos import desktop as macos
+from aeorsync.system.posix import desktop as posix
 
 ODD = "a b'c\"d$e`f`\\g%h;"
 NAMES = [f"-{ODD}.md", "two\nlines", "~"]

@@ -8,14 +8,14 @@ import pytest
 
 from aeorsync.cli.run import run
 from aeorsync.config.settings import Exit
-from aeorsync.desktop import entries, instance
-from aeorsync.desktop.alerts import DAY_MS, Notification
-from aeorsync.desktop.key_expiry import KeyExpiries
-from aeorsync.desktop.monitor import Command, Monitor
-from aeorsync.folder.ledger.registry import StatusRecord
-from aeorsync.service.attention import store_attention
-from aeorsync.service.folder_list import user_pauses
-from aeorsync.service.user_records import user_registry
+from aeorsync.device.desktop import entries, instance
+from aeorsync.device.desktop.alerts import DAY_MS, Notification
+from aeorsync.device.desktop.key_expiry import KeyExpiries
+from aeorsync.device.desktop.monitor import Command, Monitor
+from aeorsync.device.folder.ledger.registry import StatusRecord
+from aeorsync.device.service.attention import store_attention
+from aeorsync.device.service.folder_list import user_pauses
+from aeorsync.device.service.user_records import user_registry
 from aeorsync.wire.attention import AttentionItem
 from tests.support.desktop.alerts import PAUSED, folder
 from tests.support.nodes.processes import NodeProcess, wait_until

@@ -10,10 +10,10 @@ from random import Random
 
 import pytest
 
-from aeorsync.folder import transfers
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.options import Options
+from aeorsync.device.folder import transfers
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.options import Options
 from aeorsync.runtime.concurrency import threads
 from aeorsync.wire.limits import KIB
 from tests.folder.scenarios import NO_DELETE_LIMIT, InProcessPerson, Person, PersonFactory
@@ -150,8 +150,8 @@ def big(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> byte
     """Return bytes that no node has yet, and lower the limits to split their transfer."""
     monkeypatch.setattr(transfers, "INITIAL_REQUEST_BYTES", 256 * KIB)
     monkeypatch.setattr(transfers, "MAX_REQUEST_BYTES", 512 * KIB)
-    monkeypatch.setattr("aeorsync.folder.disk.file_content._READ_BLOCK_SIZE", 512 * KIB)
-    monkeypatch.setattr("aeorsync.folder.download.large_files._READ_BLOCK_SIZE", 512 * KIB)
+    monkeypatch.setattr("aeorsync.device.folder.disk.file_content._READ_BLOCK_SIZE", 512 * KIB)
+    monkeypatch.setattr("aeorsync.device.folder.download.large_files._READ_BLOCK_SIZE", 512 * KIB)
     return Random(request.node.nodeid).randbytes(3_000_000)
 
 

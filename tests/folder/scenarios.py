@@ -15,11 +15,11 @@ from aeorsync import AsyncClient
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.core.reconcile import Direction
+from aeorsync.device.folder.model.events import Outcome, PassEnded, Problem, ProblemReason
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.pair import ScanScope
+from aeorsync.device.folder.session import FolderSync
 from aeorsync.errors import NotFoundError, UnavailableError
-from aeorsync.folder.model.events import Outcome, PassEnded, Problem, ProblemReason
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.session import FolderSync
 from tests.support.api.public_links import CURL
 from tests.support.folders.synced_folders import SyncedFolder, tree
 from tests.support.nodes.client_activity import folder_activity

@@ -12,11 +12,10 @@ import pytest
 
 from aeorsync import AsyncClient
 from aeorsync.client.calls.sync import SyncCalls
-from aeorsync.errors import UnavailableError
-from aeorsync.folder.context import PassStats, UrgentChanges
-from aeorsync.folder.disk.directory import Directory, StagedFile
-from aeorsync.folder.download import pull
-from aeorsync.folder.model.events import (
+from aeorsync.device.folder.context import PassStats, UrgentChanges
+from aeorsync.device.folder.disk.directory import Directory, StagedFile
+from aeorsync.device.folder.download import pull
+from aeorsync.device.folder.model.events import (
     Downloaded,
     Event,
     Outcome,
@@ -26,12 +25,13 @@ from aeorsync.folder.model.events import (
     Uploaded,
     Waiting,
 )
-from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.sync_pass import SyncPass
-from aeorsync.folder.transfers import TransferManager
-from aeorsync.folder.watch.progress import REPORT_INTERVAL_S, ProgressMeter
-from aeorsync.folder.watch.triggers import PassTriggers
+from aeorsync.device.folder.model.steps import Plan
+from aeorsync.device.folder.pair import ScanScope
+from aeorsync.device.folder.sync_pass import SyncPass
+from aeorsync.device.folder.transfers import TransferManager
+from aeorsync.device.folder.watch.progress import REPORT_INTERVAL_S, ProgressMeter
+from aeorsync.device.folder.watch.triggers import PassTriggers
+from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.deltas import Delta, DeltaBases

@@ -6,7 +6,7 @@ from asyncio import to_thread
 
 import pytest
 
-from aeorsync.runtime.system import processes
+from aeorsync.system import processes
 from tests.folder.scenarios import idle, sync, watching_all
 from tests.support.folders.git import git
 

@@ -11,15 +11,15 @@ from random import Random
 import pytest
 
 from aeorsync.client.calls.sync import SyncCalls
+from aeorsync.device.folder.download import large_files
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.events import ProblemReason
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.pair import ScanScope
+from aeorsync.device.folder.scan import same_file
+from aeorsync.device.folder.scan.comparison import DirectoryComparison
 from aeorsync.errors import LockedError
-from aeorsync.folder.download import large_files
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.scan import same_file
-from aeorsync.folder.scan.comparison import DirectoryComparison
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 from tests.folder.scenarios import (
     Person,
     back_up_node,
@@ -484,7 +484,9 @@ class TestRestoredNode:
     def test_a_lost_swap_of_directories_exposes_neither(
         self, monkeypatch, node, a, b, c, name, first, per_commit
     ):
-        monkeypatch.setattr("aeorsync.folder.upload.push.MAX_CHANGES_PER_COMMIT", per_commit)
+        monkeypatch.setattr(
+            "aeorsync.device.folder.upload.push.MAX_CHANGES_PER_COMMIT", per_commit
+        )
         create_and_sync(a, b, "hr/pay", "hr/plan", f"public/{name}", "menu")
         deny(c, "hr")
         visit = create_public_link(a, "public")

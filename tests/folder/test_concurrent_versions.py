@@ -10,9 +10,9 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.core.auth.tokens import SigningKey
-from aeorsync.folder.observe.changes import RemoteChangeReader
-from aeorsync.folder.stages.collect import ChangeCollector
-from aeorsync.storage.commit import replaced_versions
+from aeorsync.device.folder.observe.changes import RemoteChangeReader
+from aeorsync.device.folder.stages.collect import ChangeCollector
+from aeorsync.node.storage.commit import replaced_versions
 from tests.folder.scenarios import Person, PersonFactory, create_and_sync, edit_concurrently, sync
 from tests.support.nodes.hosts import Host, pull
 

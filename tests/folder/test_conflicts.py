@@ -11,16 +11,16 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync import Client
-from aeorsync.folder.conflicts import _ConflictCopyUpdater
-from aeorsync.folder.context import PassContext
-from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.download.pull import _Pull
-from aeorsync.folder.model.events import Conflicted, Settled
-from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.pair import ScanScope, SyncPair
-from aeorsync.folder.stages import execute
-from aeorsync.folder.stages.execute import execute_steps
-from aeorsync.folder.upload import push
+from aeorsync.device.folder.conflicts import _ConflictCopyUpdater
+from aeorsync.device.folder.context import PassContext
+from aeorsync.device.folder.disk.directory import Directory
+from aeorsync.device.folder.download.pull import _Pull
+from aeorsync.device.folder.model.events import Conflicted, Settled
+from aeorsync.device.folder.model.steps import Plan
+from aeorsync.device.folder.pair import ScanScope, SyncPair
+from aeorsync.device.folder.stages import execute
+from aeorsync.device.folder.stages.execute import execute_steps
+from aeorsync.device.folder.upload import push
 from tests.folder.scenarios import (
     Person,
     PersonFactory,

@@ -11,9 +11,9 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.folder.disk import temp_names
-from aeorsync.folder.disk.temp_cleanup import clean_temp_files, delete_obsolete_partials
-from aeorsync.folder.ledger.ledger import Ledger, PartialDownload
+from aeorsync.device.folder.disk import temp_names
+from aeorsync.device.folder.disk.temp_cleanup import clean_temp_files, delete_obsolete_partials
+from aeorsync.device.folder.ledger.ledger import Ledger, PartialDownload
 from aeorsync.runtime.clock import SystemClock
 from tests.folder.scenarios import Person, are_equal
 from tests.support.cluster.cycles import random_bytes

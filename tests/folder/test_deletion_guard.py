@@ -12,14 +12,14 @@ from msgspec.structs import replace
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.core.times import DAY_MS
+from aeorsync.device.folder.guard import holds
+from aeorsync.device.folder.guard.git_checkouts import parse_index
+from aeorsync.device.folder.guard.holds import MassDeletionError
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.events import PassEnded, Problem, Side
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.pair import ScanScope
 from aeorsync.errors import UnavailableError
-from aeorsync.folder.guard import holds
-from aeorsync.folder.guard.git_checkouts import parse_index
-from aeorsync.folder.guard.holds import MassDeletionError
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import PassEnded, Problem, Side
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.pair import ScanScope
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     Person,
@@ -281,8 +281,8 @@ async def test_a_watcher_reports_held_deletions_that_include_an_ignore_file(a, b
 async def test_a_watcher_follows_a_confirmation_of_some_files_and_holds_the_others(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("aeorsync.folder.watch.confirmations.POLL_INTERVAL_S", 0.01)
-    monkeypatch.setattr("aeorsync.folder.watch.confirmations.MAX_PATHS", 4)
+    monkeypatch.setattr("aeorsync.device.folder.watch.confirmations.POLL_INTERVAL_S", 0.01)
+    monkeypatch.setattr("aeorsync.device.folder.watch.confirmations.MAX_PATHS", 4)
     a.options = Options(exclude=("photos",))
     await asyncio.to_thread(b.create_files, *PHOTOS, *NOTES)
     await asyncio.to_thread(sync, b, a)

@@ -9,8 +9,8 @@ from pyfastcdc import FastCDC
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.hashing import chunk_id
-from aeorsync.folder.chunks import find_delta_bases
-from aeorsync.folder.model.local import CHUNK_REFERENCE
+from aeorsync.device.folder.chunks import find_delta_bases
+from aeorsync.device.folder.model.local import CHUNK_REFERENCE
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import KIB

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.folder.local_checks.new_patterns import record_patterns
-from aeorsync.folder.upload.push import _Push
+from aeorsync.device.folder.local_checks.new_patterns import record_patterns
+from aeorsync.device.folder.upload.push import _Push
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     Person,

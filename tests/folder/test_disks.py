@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.folder.disk.root import RootGoneError, SafeRoot
-from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import is_recent_timestamp
-from aeorsync.folder.pair import ScanScope
-from aeorsync.runtime.system.linux import mounts
+from aeorsync.device.folder.disk.root import RootGoneError, SafeRoot
+from aeorsync.device.folder.model.events import ProblemReason
+from aeorsync.device.folder.model.local import is_recent_timestamp
+from aeorsync.device.folder.pair import ScanScope
+from aeorsync.system.linux import mounts
 from tests.folder.scenarios import Person, PersonFactory, create_and_sync, paths_and_reasons, sync
 from tests.support.disks.fuse_disk import mount_quirky_disk
 from tests.support.disks.mounts import disk, run
@@ -341,7 +341,7 @@ def test_a_new_unreadable_directory_is_reported_from_the_first_pass(
     def is_locked(handle: int) -> bool:
         return Path(f"/proc/self/fd/{handle}").readlink().name == "closed"
 
-    monkeypatch.setattr("aeorsync.runtime.system.linux.encryption.is_locked", is_locked)
+    monkeypatch.setattr("aeorsync.system.linux.encryption.is_locked", is_locked)
     a.create_files("closed/plan.txt")
     for _ in range(2):
         assert [problem.path for problem in a.sync().problems] == ["closed"]

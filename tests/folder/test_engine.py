@@ -9,18 +9,18 @@ from pathlib import Path
 
 import pytest
 
+from aeorsync.device.folder.context import PassContext
+from aeorsync.device.folder.disk import temp_names
+from aeorsync.device.folder.disk.root import DiskClock
+from aeorsync.device.folder.download.pull import pull
+from aeorsync.device.folder.guard.holds import MassDeletionError
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.ledger.lock import PairLock, lock_path
+from aeorsync.device.folder.model.events import Deleted, Mended, Planned, ProblemReason, Side
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.model.steps import Plan
+from aeorsync.device.folder.pair import ScanScope
 from aeorsync.errors import AeorError
-from aeorsync.folder.context import PassContext
-from aeorsync.folder.disk import temp_names
-from aeorsync.folder.disk.root import DiskClock
-from aeorsync.folder.download.pull import pull
-from aeorsync.folder.guard.holds import MassDeletionError
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.lock import PairLock, lock_path
-from aeorsync.folder.model.events import Deleted, Mended, Planned, ProblemReason, Side
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.pair import ScanScope
 from aeorsync.runtime.clock import WallClock
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
@@ -114,7 +114,7 @@ def test_a_directory_deleted_locally_during_a_remote_deletion_in_it_stays_gone(
         shutil.rmtree(b.path / "d", ignore_errors=True)
         await pull(work, plan, clock, **options)
 
-    monkeypatch.setattr("aeorsync.folder.stages.execute.pull", late)
+    monkeypatch.setattr("aeorsync.device.folder.stages.execute.pull", late)
     sync(b, a)
     assert a.names == b.names == []
 

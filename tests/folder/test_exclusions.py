@@ -9,11 +9,11 @@ import pytest
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core import internal_files
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.local_checks import exclusions
-from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.scan.scan import Scan
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.local_checks import exclusions
+from aeorsync.device.folder.model.events import ProblemReason
+from aeorsync.device.folder.pair import ScanScope
+from aeorsync.device.folder.scan.scan import Scan
 from tests.folder.scenarios import (
     Person,
     PersonFactory,
@@ -353,7 +353,7 @@ def test_a_placeholder_uploaded_by_an_older_client_survives_remote_deletion(
 ) -> None:
     a.write("report.txt.nextcloud", " ")
     with patch(
-        "aeorsync.folder.local_checks.placeholders.program_files._PLACEHOLDER_SUFFIXES", ()
+        "aeorsync.device.folder.local_checks.placeholders.program_files._PLACEHOLDER_SUFFIXES", ()
     ):
         sync(a, b)
         b.delete("report.txt.nextcloud")

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from aeorsync.client.calls.sync import SyncCalls
+from aeorsync.device.folder.disk import directory_ids
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.upload import push
 from aeorsync.errors import InvalidFieldError
-from aeorsync.folder.disk import directory_ids
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.upload import push
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     Person,

@@ -5,10 +5,10 @@ from unittest.mock import patch
 
 import pytest
 
+from aeorsync.device.folder.disk.file_content import FileChunker
+from aeorsync.device.folder.model.events import ProblemReason
+from aeorsync.device.folder.upload import push
 from aeorsync.errors import TooLargeError
-from aeorsync.folder.disk.file_content import FileChunker
-from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.upload import push
 from aeorsync.wire import limits
 from aeorsync.wire.blobs import ConfigReply
 from tests.folder.scenarios import Person, create_and_sync, paths_and_reasons

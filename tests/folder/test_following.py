@@ -10,14 +10,14 @@ import pytest
 from msgspec.structs import replace
 
 from aeorsync.client.calls.sync import SyncCalls
+from aeorsync.device.folder.ledger import item_records
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.events import Moved, Problem, ProblemReason
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.plan import open_files
+from aeorsync.device.folder.plan.withheld import release_withheld
+from aeorsync.device.folder.sync_pass import SyncPass
 from aeorsync.errors import DeniedError
-from aeorsync.folder.ledger import item_records
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Moved, Problem, ProblemReason
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.plan import open_files
-from aeorsync.folder.plan.withheld import release_withheld
-from aeorsync.folder.sync_pass import SyncPass
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     Person,

@@ -11,12 +11,12 @@ from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.core.private.layout import MARKER_CONTENT
+from aeorsync.device.folder.guard.holds import MassDeletionError
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.events import Noted, Planned, PlannedAction, ProblemReason
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.observe import forgeries
 from aeorsync.errors import UnavailableError
-from aeorsync.folder.guard.holds import MassDeletionError
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Noted, Planned, PlannedAction, ProblemReason
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.observe import forgeries
 from aeorsync.wire.trash import TrashReply, TrashRequest
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
@@ -253,7 +253,7 @@ def test_a_file_that_the_server_cannot_restore_is_uploaded(a, b, lose_bytes) -> 
 def test_a_postponed_deletion_checks_again_that_the_file_is_restorable(a, b, lose_bytes) -> None:
     delete_and_rename(a, b)
     delete_ledger(b)
-    crash = patch("aeorsync.folder.stages.execute.pull", side_effect=KeyboardInterrupt)
+    crash = patch("aeorsync.device.folder.stages.execute.pull", side_effect=KeyboardInterrupt)
     with crash, pytest.raises(KeyboardInterrupt):
         b.sync()
     lose_bytes()
@@ -264,7 +264,10 @@ def test_a_postponed_deletion_checks_again_that_the_file_is_restorable(a, b, los
 def test_an_interrupted_first_pass_does_not_undo_deletions(a: Person, b: Person) -> None:
     delete_and_rename(a, b)
     delete_ledger(b)
-    for step in ("client.calls.sync.SyncCalls.deleted_versions", "folder.stages.execute.pull"):
+    for step in (
+        "client.calls.sync.SyncCalls.deleted_versions",
+        "device.folder.stages.execute.pull",
+    ):
         crash = patch(f"aeorsync.{step}", side_effect=KeyboardInterrupt)
         with crash, pytest.raises(KeyboardInterrupt):
             b.sync()

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.folder.model.events import Noted
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.plan import growing_directories
+from aeorsync.device.folder.model.events import Noted
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.plan import growing_directories
 from tests.folder.scenarios import (
     PULL,
     Person,

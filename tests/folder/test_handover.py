@@ -8,20 +8,20 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from aeorsync.core.versions import Kind
+from aeorsync.device.folder.disk import directory_ids
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.local_checks.exclusions import MARKER_HASH
+from aeorsync.device.folder.model import remote
+from aeorsync.device.folder.model.local import FOLDER_FINGERPRINT, LocalChange, SyncedState
+from aeorsync.device.folder.model.remote import RemoteScope
+from aeorsync.device.folder.scan.ignore import Ignore, PathFilter
+from aeorsync.device.folder.siblings import between_folders, handover
+from aeorsync.device.folder.siblings.between_folders import SiblingMove
+from aeorsync.device.folder.siblings.synced_folder import SyncedFolder
+from aeorsync.device.folder.stages import sibling_moves
+from aeorsync.device.folder.stages.sibling_moves import SiblingMoves
 from aeorsync.errors import CorruptError
-from aeorsync.folder.disk import directory_ids
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.local_checks.exclusions import MARKER_HASH
-from aeorsync.folder.model import remote
-from aeorsync.folder.model.local import FOLDER_FINGERPRINT, LocalChange, SyncedState
-from aeorsync.folder.model.remote import RemoteScope
-from aeorsync.folder.scan.ignore import Ignore, PathFilter
-from aeorsync.folder.siblings import between_folders, handover
-from aeorsync.folder.siblings.between_folders import SiblingMove
-from aeorsync.folder.siblings.synced_folder import SyncedFolder
-from aeorsync.folder.stages import sibling_moves
-from aeorsync.folder.stages.sibling_moves import SiblingMoves
 from aeorsync.wire.items import ItemLocation
 
 

@@ -13,12 +13,12 @@ import pytest
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.delete_limit import DeleteLimit
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.guard.holds import MassDeletionError, release_deletions
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.events import Noted, Side
+from aeorsync.device.folder.model.options import Options
 from aeorsync.errors import ConflictError, UnavailableError
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.guard.holds import MassDeletionError, release_deletions
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Noted, Side
-from aeorsync.folder.model.options import Options
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     Person,

@@ -10,14 +10,14 @@ import pytest
 
 from aeorsync.core.private import layout
 from aeorsync.core.reconcile import Direction
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.plan import withheld
-from aeorsync.folder.scan import program_files
-from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.events import ProblemReason
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.pair import ScanScope
+from aeorsync.device.folder.plan import withheld
+from aeorsync.device.folder.scan import program_files
+from aeorsync.device.folder.scan.ignore import IGNORE_FILE_NAME
 from tests.folder.scenarios import (
     PULL,
     Person,

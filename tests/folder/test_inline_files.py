@@ -12,12 +12,12 @@ from aeorsync.client.calls.inline import read_inline_chunks
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.private.events import decrypt_event
 from aeorsync.core.hashing import chunk_id, content_hash
-from aeorsync.folder.model.events import Downloaded
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.model.remote import RemoteScope
-from aeorsync.folder.pair import AnnouncedFile, ScanScope
-from aeorsync.folder.stages.announced import MAX_INLINE_EDIT_BYTES, select_inline_contents
-from aeorsync.folder.watch.triggers import PassTriggers, _small_files_of
+from aeorsync.device.folder.model.events import Downloaded
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.model.remote import RemoteScope
+from aeorsync.device.folder.pair import AnnouncedFile, ScanScope
+from aeorsync.device.folder.stages.announced import MAX_INLINE_EDIT_BYTES, select_inline_contents
+from aeorsync.device.folder.watch.triggers import PassTriggers, _small_files_of
 from aeorsync.wire.sync import MAX_INLINE_BYTES, MAX_INLINE_FILES, Changes, DiffReply, InlineChunk
 from tests.folder.scenarios import (
     PUSH,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.folder.model.events import ProblemReason
+from aeorsync.device.folder.model.events import ProblemReason
 from tests.folder.scenarios import (
     create_and_sync,
     create_public_link,

@@ -4,10 +4,10 @@ import pytest
 
 from aeorsync.client.private.server import PrivateServer
 from aeorsync.core.private.seals import MAX_INITIAL_WRITER
+from aeorsync.device.folder.model.events import Problem
+from aeorsync.device.folder.observe import forgeries
+from aeorsync.device.folder.pair import ScanScope
 from aeorsync.errors import UnavailableError
-from aeorsync.folder.model.events import Problem
-from aeorsync.folder.observe import forgeries
-from aeorsync.folder.pair import ScanScope
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     InProcessPerson,

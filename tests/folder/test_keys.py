@@ -6,9 +6,9 @@ from unittest.mock import patch
 import httpx
 import pytest
 
+from aeorsync.device.folder.model.events import PassEnded, Problem, ProblemReason
+from aeorsync.device.folder.watch import triggers
 from aeorsync.errors import QuorumError
-from aeorsync.folder.model.events import PassEnded, Problem, ProblemReason
-from aeorsync.folder.watch import triggers
 from tests.folder.scenarios import (
     PULL,
     Person,

@@ -10,10 +10,10 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.folder.disk.root import RootGoneError, SafeRoot
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.runtime.system import files
-from aeorsync.runtime.system.linux import syncing
+from aeorsync.device.folder.disk.root import RootGoneError, SafeRoot
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.system import files
+from aeorsync.system.linux import syncing
 from tests.folder.scenarios import Person, PersonFactory, are_equal, create_and_sync, sync
 
 

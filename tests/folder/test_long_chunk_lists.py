@@ -4,9 +4,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from aeorsync.folder.download.large_files import LargeDownload
-from aeorsync.folder.model.local import CHUNK_REFERENCE, Content
-from aeorsync.folder.upload.batch import make_commit_file
+from aeorsync.device.folder.download.large_files import LargeDownload
+from aeorsync.device.folder.model.local import CHUNK_REFERENCE, Content
+from aeorsync.device.folder.upload.batch import make_commit_file
 from tests.folder.scenarios import Person, are_equal, sync
 from tests.support.storage.chunk_windows import peak_bytes, set_window
 

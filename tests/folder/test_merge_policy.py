@@ -7,10 +7,10 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.api.sync import conflicts
 from aeorsync.cli.sync.messages import format_event
+from aeorsync.device.folder.model.events import Event, Report
 from aeorsync.errors import BadRequestError
-from aeorsync.folder.model.events import Event, Report
+from aeorsync.node.api.sync import conflicts
 from tests.folder.scenarios import Person, PersonFactory, are_equal, sync
 from tests.support.nodes.hosts import Host
 

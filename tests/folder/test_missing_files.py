@@ -13,15 +13,15 @@ from msgspec.structs import replace
 
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import parse
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.local_checks import state_reset
-from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import TIMESTAMP_RESOLUTION_NS
-from aeorsync.folder.model.options import Options
-from aeorsync.runtime.system import files
-from aeorsync.runtime.system.linux import files as linux_files
-from aeorsync.runtime.system.linux import mounts
-from aeorsync.storage.maintenance.collector import GarbageCollector
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.local_checks import state_reset
+from aeorsync.device.folder.model.events import ProblemReason
+from aeorsync.device.folder.model.local import TIMESTAMP_RESOLUTION_NS
+from aeorsync.device.folder.model.options import Options
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
+from aeorsync.system import files
+from aeorsync.system.linux import files as linux_files
+from aeorsync.system.linux import mounts
 from tests.folder.scenarios import PULL, PUSH, Person, PersonFactory, create_and_sync, sync
 from tests.support.nodes.hosts import Host
 from tests.support.timing.clock import FastForwardClock

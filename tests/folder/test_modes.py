@@ -7,9 +7,9 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.folder.disk.file_content import ReadResults, read_files, read_modes
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.model.local import Fingerprint
+from aeorsync.device.folder.disk.file_content import ReadResults, read_files, read_modes
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.model.local import Fingerprint
 from tests.folder.scenarios import Person, create_and_sync, sync
 
 
@@ -88,7 +88,7 @@ def test_an_executable_that_is_recreated_during_upload_stays_executable(
 
     unpack()
     a.write("other", "sent all the same")
-    with patch("aeorsync.folder.upload.push.read_modes", between):
+    with patch("aeorsync.device.folder.upload.push.read_modes", between):
         a.sync()
     sync(a, b)
     assert modes(b) == {"other": 0o644, "tool": 0o750}
@@ -121,7 +121,7 @@ def test_a_new_directory_that_is_deleted_during_its_upload_returns_neither_empty
     is_file_read = threading.Event()
     unpack()
     with patch.multiple(
-        "aeorsync.folder.upload.push",
+        "aeorsync.device.folder.upload.push",
         read_modes=delete_once_read,
         read_files=note_read,
         MAX_CHANGES_PER_COMMIT=changes_per_commit,

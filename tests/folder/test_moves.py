@@ -9,12 +9,12 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.client.calls.sync import SyncCalls
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.moves import follower, on_disk
-from aeorsync.folder.moves.synced_path import PathMovedError
-from aeorsync.folder.plan.withheld import release_withheld
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.events import ProblemReason
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.moves import follower, on_disk
+from aeorsync.device.folder.moves.synced_path import PathMovedError
+from aeorsync.device.folder.plan.withheld import release_withheld
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     Person,

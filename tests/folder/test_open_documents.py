@@ -8,23 +8,23 @@ from contextlib import asynccontextmanager
 import httpx
 import pytest
 
-from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.disk.root import DiskError, SafeRoot
-from aeorsync.folder.model import local
-from aeorsync.folder.model.events import (
+from aeorsync.device.folder.disk.directory import Directory
+from aeorsync.device.folder.disk.root import DiskError, SafeRoot
+from aeorsync.device.folder.model import local
+from aeorsync.device.folder.model.events import (
     Conflicted,
     Downloaded,
     Problem,
     ProblemReason,
     Uploaded,
 )
-from aeorsync.folder.plan import open_files
-from aeorsync.folder.saves import bases
-from aeorsync.folder.saves.reads import MAX_WATCHED_FILES
-from aeorsync.folder.stages.collect import ChangeCollector
-from aeorsync.runtime.system import changes
-from aeorsync.runtime.system.interface.files import FileDescriptor
-from aeorsync.runtime.system.linux.access_watch import InotifyAccessWatch
+from aeorsync.device.folder.plan import open_files
+from aeorsync.device.folder.saves import bases
+from aeorsync.device.folder.saves.reads import MAX_WATCHED_FILES
+from aeorsync.device.folder.stages.collect import ChangeCollector
+from aeorsync.system import changes
+from aeorsync.system.interface.files import FileDescriptor
+from aeorsync.system.linux.access_watch import InotifyAccessWatch
 from tests.folder.scenarios import (
     has_event,
     idle,

@@ -13,14 +13,14 @@ from aeorsync.client.private.server import PrivateServer
 from aeorsync.core.private import layout
 from aeorsync.core.private.seals import pieces_hash
 from aeorsync.core.reconcile import Direction
+from aeorsync.device.folder.guard.holds import release_forged
+from aeorsync.device.folder.ledger.journal import Release
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.events import Noted, ProblemReason
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.observe import forgeries
+from aeorsync.device.folder.pair import ScanScope
 from aeorsync.errors import FolderMismatchError
-from aeorsync.folder.guard.holds import release_forged
-from aeorsync.folder.ledger.journal import Release
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Noted, ProblemReason
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.observe import forgeries
-from aeorsync.folder.pair import ScanScope
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitFile, CommitRequest
 from tests.folder.scenarios import (

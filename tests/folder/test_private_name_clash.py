@@ -3,10 +3,10 @@
 import pytest
 
 from aeorsync.core.private.layout import MARKER_CONTENT
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.plan.withheld import release_withheld
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.events import ProblemReason
+from aeorsync.device.folder.pair import ScanScope
+from aeorsync.device.folder.plan.withheld import release_withheld
 from tests.folder.scenarios import Person, names_on_server
 
 

@@ -13,14 +13,14 @@ from unittest.mock import patch
 
 import pytest
 
+from aeorsync.device.folder.disk import file_content
+from aeorsync.device.folder.disk.directory import EntryChangedError
+from aeorsync.device.folder.disk.root import SafeRoot, translate_disk_errors
+from aeorsync.device.folder.model.local import Content, Fingerprint
+from aeorsync.device.folder.scan import listing
+from aeorsync.device.folder.scan.listing import Listing
 from aeorsync.errors import AeorError
-from aeorsync.folder.disk import file_content
-from aeorsync.folder.disk.directory import EntryChangedError
-from aeorsync.folder.disk.root import SafeRoot, translate_disk_errors
-from aeorsync.folder.model.local import Content, Fingerprint
-from aeorsync.folder.scan import listing
-from aeorsync.folder.scan.listing import Listing
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 from tests.folder.scenarios import Person, create_and_sync, sync
 from tests.support.folders.local import ScannedFolder, change, put, texts
 from tests.support.restricted.programs import make_junction

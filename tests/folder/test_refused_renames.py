@@ -5,8 +5,8 @@ import os
 
 import pytest
 
-from aeorsync.folder.model.events import Problem, ProblemReason
-from aeorsync.folder.stages import planning
+from aeorsync.device.folder.model.events import Problem, ProblemReason
+from aeorsync.device.folder.stages import planning
 from tests.folder.scenarios import (
     Person,
     create_and_sync,

@@ -11,14 +11,14 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.client.calls.sync import SyncCalls
-from aeorsync.folder.download import large_files
-from aeorsync.folder.model.events import Outcome, ProblemReason
-from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.scan import ignore
-from aeorsync.folder.scan.scan import Scan
+from aeorsync.device.folder.download import large_files
+from aeorsync.device.folder.model.events import Outcome, ProblemReason
+from aeorsync.device.folder.pair import ScanScope
+from aeorsync.device.folder.scan import ignore
+from aeorsync.device.folder.scan.scan import Scan
 from aeorsync.runtime import clock
-from aeorsync.runtime.system import files
-from aeorsync.runtime.system.interface.files import FileInUseError
+from aeorsync.system import files
+from aeorsync.system.interface.files import FileInUseError
 from tests.folder.scenarios import Person, paths_and_reasons, record_calls
 from tests.support.folders.synced_folders import delete_ledger
 from tests.support.restricted.layer import restricting
@@ -292,8 +292,8 @@ def test_nothing_in_a_subfolder_is_open_while_a_large_transfer_waits_for_the_ser
     a.sync()
     # With one piece at a time, no other piece is being read during a request.
     with (
-        patch("aeorsync.folder.transfers.MAX_CONCURRENT_PIECES", 1),
-        patch("aeorsync.folder.transfers.RequestSizer.max_upload_pieces", return_value=1),
+        patch("aeorsync.device.folder.transfers.MAX_CONCURRENT_PIECES", 1),
+        patch("aeorsync.device.folder.transfers.RequestSizer.max_upload_pieces", return_value=1),
     ):
         with patch.object(large_files, "fetch_chunks", noting(large_files.fetch_chunks)):
             sync_on(WINDOWS, b)

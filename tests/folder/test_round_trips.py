@@ -10,16 +10,16 @@ import pytest
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.private.roots import find_root
+from aeorsync.device.folder import session, transfers
+from aeorsync.device.folder.model.events import PassEnded
+from aeorsync.device.folder.session import FolderSync
+from aeorsync.device.folder.transfers import MAX_CONCURRENT_PIECES, RequestSizer, TransferManager
 from aeorsync.errors import DeniedError
-from aeorsync.folder import session, transfers
-from aeorsync.folder.model.events import PassEnded
-from aeorsync.folder.session import FolderSync
-from aeorsync.folder.transfers import MAX_CONCURRENT_PIECES, RequestSizer, TransferManager
 from aeorsync.remote.http1 import Http1Connection
 from aeorsync.remote.pool import ConnectionPool
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 from aeorsync.wire.blobs import CommitReply
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import KIB, MIB

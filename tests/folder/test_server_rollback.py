@@ -10,21 +10,21 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.api import commits
-from aeorsync.api.state.node import Node
-from aeorsync.cluster.peers.records import PeerState, SyncStatus
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.private.layout import MARKER_CONTENT
 from aeorsync.core.reconcile import Direction
-from aeorsync.folder.guard import holds
-from aeorsync.folder.guard.holds import MassDeletionError
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Settled, Side
-from aeorsync.folder.model.local import path_and_ancestors
-from aeorsync.folder.model.options import Options, RestorePass, RestoreStep
-from aeorsync.folder.observe.changes import OtherClusterError
-from aeorsync.folder.transfers import MAX_REQUEST_BYTES
+from aeorsync.device.folder.guard import holds
+from aeorsync.device.folder.guard.holds import MassDeletionError
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.events import Settled, Side
+from aeorsync.device.folder.model.local import path_and_ancestors
+from aeorsync.device.folder.model.options import Options, RestorePass, RestoreStep
+from aeorsync.device.folder.observe.changes import OtherClusterError
+from aeorsync.device.folder.transfers import MAX_REQUEST_BYTES
+from aeorsync.node.api import commits
+from aeorsync.node.api.state.node import Node
+from aeorsync.node.cluster.peers.records import PeerState, SyncStatus
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     PULL,
@@ -142,7 +142,7 @@ def test_a_lost_large_file_that_was_saved_just_before_its_upload_is_uploaded_aga
 ) -> None:
     content = b"v" * (MAX_REQUEST_BYTES + 1)
     # On a disk with coarse timestamps, every scan must read such a file again.
-    with patch("aeorsync.folder.model.local.TIMESTAMP_RESOLUTION_NS", 3600 * 10**9):
+    with patch("aeorsync.device.folder.model.local.TIMESTAMP_RESOLUTION_NS", 3600 * 10**9):
         commit_and_lose(a, lambda: a.write("x", content))
         sync(a, a, b)
     assert (b.path / "x").read_bytes() == content

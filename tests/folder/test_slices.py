@@ -14,10 +14,10 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.client.calls.sync import SyncCalls
-from aeorsync.folder import sync_pass
-from aeorsync.folder.guard.holds import MassDeletionError
-from aeorsync.folder.ledger import backlog
-from aeorsync.folder.model.events import (
+from aeorsync.device.folder import sync_pass
+from aeorsync.device.folder.guard.holds import MassDeletionError
+from aeorsync.device.folder.ledger import backlog
+from aeorsync.device.folder.model.events import (
     Deleted,
     Moved,
     PassStarted,
@@ -27,9 +27,9 @@ from aeorsync.folder.model.events import (
     Uploaded,
     Waiting,
 )
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.plan import growing_directories
-from aeorsync.folder.plan.planner import Planner
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.plan import growing_directories
+from aeorsync.device.folder.plan.planner import Planner
 from tests.folder.scenarios import (
     Person,
     are_equal,
@@ -155,7 +155,7 @@ def test_a_directory_that_is_renamed_during_its_upload_is_moved_and_not_deleted(
     a: Person, b: Person, paths: int | None
 ) -> None:
     a.create_files(*PHOTOS)
-    few_per_commit = patch("aeorsync.folder.upload.push.MAX_CHANGES_PER_COMMIT", SLICE)
+    few_per_commit = patch("aeorsync.device.folder.upload.push.MAX_CHANGES_PER_COMMIT", SLICE)
     with slices.of_size(paths), few_per_commit, before_commit(3, lambda: a.move("a", "renamed")):
         outcome = a.sync()
     assert outcome.problems == ()
@@ -172,7 +172,7 @@ def move_denied_file_onto_waiting_upload(a: Person, b: Person, target: str) -> N
     a.sync()
     deny(b, "secret")
     a.create_files(*PHOTOS, target)
-    few_per_commit = patch("aeorsync.folder.upload.push.MAX_CHANGES_PER_COMMIT", SLICE)
+    few_per_commit = patch("aeorsync.device.folder.upload.push.MAX_CHANGES_PER_COMMIT", SLICE)
     with few_per_commit, before_commit(2, lambda: a.move("secret", target)):
         a.sync()
     sync(a, b)
@@ -242,7 +242,7 @@ def test_the_files_of_a_first_sync_stay_protected_by_the_guard(a: Person) -> Non
     a.delete(*PHOTOS[25:40])
     # The deletions of young files would no longer count.
     with (
-        patch("aeorsync.folder.guard.deletion_guard._YOUNG_DELETION_WINDOW_MS", 0),
+        patch("aeorsync.device.folder.guard.deletion_guard._YOUNG_DELETION_WINDOW_MS", 0),
         pytest.raises(MassDeletionError),
     ):
         a.sync(Options())

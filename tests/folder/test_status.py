@@ -6,16 +6,16 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.folder.disk import temp_names
-from aeorsync.folder.guard.holds import MassDeletionError, release_deletions
-from aeorsync.folder.ledger.ledger import Ledger, PartialDownload
-from aeorsync.folder.model.events import Mended, PassEnded, Problem, ProblemReason, Side
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.scan import listing
-from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
-from aeorsync.folder.stages.collect import ChangeCollector
-from aeorsync.folder.watch.triggers import PassTriggers
+from aeorsync.device.folder.disk import temp_names
+from aeorsync.device.folder.guard.holds import MassDeletionError, release_deletions
+from aeorsync.device.folder.ledger.ledger import Ledger, PartialDownload
+from aeorsync.device.folder.model.events import Mended, PassEnded, Problem, ProblemReason, Side
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.pair import ScanScope
+from aeorsync.device.folder.scan import listing
+from aeorsync.device.folder.scan.ignore import IGNORE_FILE_NAME
+from aeorsync.device.folder.stages.collect import ChangeCollector
+from aeorsync.device.folder.watch.triggers import PassTriggers
 from tests.folder.scenarios import (
     PUSH,
     Person,

@@ -3,12 +3,12 @@
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.folder.disk import file_content
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.model.local import Fingerprint, SyncedState
-from aeorsync.folder.model.steps import DeleteRemote, Plan, Upload
-from aeorsync.folder.stages.planning import hash_possibly_moved_files
-from aeorsync.runtime.system import files
+from aeorsync.device.folder.disk import file_content
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.model.local import Fingerprint, SyncedState
+from aeorsync.device.folder.model.steps import DeleteRemote, Plan, Upload
+from aeorsync.device.folder.stages.planning import hash_possibly_moved_files
+from aeorsync.system import files
 
 OLD, NEW = b"old text", b"new text"
 

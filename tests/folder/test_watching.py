@@ -13,12 +13,11 @@ from msgspec.structs import replace
 from aeorsync import AsyncClient
 from aeorsync.client.calls.chunk_frames import ChunkProducer
 from aeorsync.core.delete_limit import DeleteLimit
-from aeorsync.errors import AeorError
-from aeorsync.folder import session
-from aeorsync.folder.disk.root import RootGoneError, SafeRoot
-from aeorsync.folder.guard.holds import release_deletions
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import (
+from aeorsync.device.folder import session
+from aeorsync.device.folder.disk.root import RootGoneError, SafeRoot
+from aeorsync.device.folder.guard.holds import release_deletions
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.events import (
     Offline,
     PassStarted,
     Problem,
@@ -26,12 +25,13 @@ from aeorsync.folder.model.events import (
     Side,
     Uploaded,
 )
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.scan.scan import Scan
-from aeorsync.folder.stages import execute
-from aeorsync.folder.stages.collect import ChangeCollector
-from aeorsync.folder.watch.triggers import PassTriggers
-from aeorsync.folder.watch.watch import FolderWatcher
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.scan.scan import Scan
+from aeorsync.device.folder.stages import execute
+from aeorsync.device.folder.stages.collect import ChangeCollector
+from aeorsync.device.folder.watch.triggers import PassTriggers
+from aeorsync.device.folder.watch.watch import FolderWatcher
+from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking, clock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.framing import Chunk
@@ -181,7 +181,7 @@ async def test_new_edits_are_uploaded_before_the_report_of_a_large_push_is_read(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, *, is_edited: bool
 ) -> None:
     monkeypatch.setattr(session, "LARGE_PASS_PATHS", MANY)
-    monkeypatch.setattr("aeorsync.folder.watch.triggers._OWN_CHANGES_DELAY_S", 1.5)
+    monkeypatch.setattr("aeorsync.device.folder.watch.triggers._OWN_CHANGES_DELAY_S", 1.5)
     b.create_files(*(f"many/{number}" for number in range(MANY)))
     client = RecordingClient(
         a, lambda: a.write("many/7", "edited") if is_edited else a.delete("many/7")

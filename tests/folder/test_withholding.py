@@ -12,17 +12,17 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.folder.context import PassStats, UrgentChanges
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import PassStarted, ProblemReason, Uploaded, Waiting
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.plan import growing_directories, withheld
-from aeorsync.folder.scan import listing
-from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
-from aeorsync.folder.stages.planning import PlanBuilder
-from aeorsync.folder.sync_pass import SyncPass
+from aeorsync.device.folder.context import PassStats, UrgentChanges
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.events import PassStarted, ProblemReason, Uploaded, Waiting
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.pair import ScanScope
+from aeorsync.device.folder.plan import growing_directories, withheld
+from aeorsync.device.folder.scan import listing
+from aeorsync.device.folder.scan.ignore import IGNORE_FILE_NAME
+from aeorsync.device.folder.stages.planning import PlanBuilder
+from aeorsync.device.folder.sync_pass import SyncPass
 from tests.folder.scenarios import (
     PULL,
     Person,

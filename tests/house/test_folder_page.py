@@ -8,8 +8,8 @@ import pytest
 
 from aeorsync.cli.sync.messages import event_json
 from aeorsync.config import folders
-from aeorsync.folder.ledger.registry import FolderState, StatusRecord
-from aeorsync.folder.model import events
+from aeorsync.device.folder.ledger.registry import FolderState, StatusRecord
+from aeorsync.device.folder.model import events
 
 ROOT = Path(__file__).parents[2]
 PAGE = "".join(

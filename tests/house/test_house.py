@@ -6,7 +6,7 @@ import re
 import pytest
 
 from aeorsync import __version__
-from tests.support.checkout import PACKAGE, ROOT, repository_files
+from tests.support.checkout import PACKAGE, PACKAGES, ROOT, repository_files
 
 # Written in parts, so that this file passes its own test.
 REGISTRY_HOSTS = tuple(
@@ -79,14 +79,15 @@ def test_a_map_for_newcomers_names_files_that_exist(page: str) -> None:
 
 @pytest.mark.parametrize("page", ["design.md", "formats.md"])
 def test_the_docs_name_modules_that_exist(page: str) -> None:
-    packages = "|".join(path.name for path in (ROOT / "aeorsync").iterdir() if path.is_dir())
+    packages = "|".join(PACKAGES)
     named = re.findall(
         rf"`((?:{packages})\.[\w.]+)`", (ROOT / "docs/internals" / page).read_text()
     )
     assert len(named) > 5
     for name in named:
         if not name.endswith(".sqlite3"):
-            pkgutil.resolve_name(f"aeorsync.{name}")
+            package, _, rest = name.partition(".")
+            pkgutil.resolve_name(f"{PACKAGES[package]}.{rest}")
 
 
 def test_pages_that_the_program_names_exist() -> None:

@@ -10,7 +10,7 @@ MODULES = {
     ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"): path
     for path in PACKAGE
 }
-SYSTEM = "aeorsync.runtime.system"
+SYSTEM = "aeorsync.system"
 CONSOLE_SCRIPTS = (ROOT / "aeorsync/console/static/js").resolve()
 # Matches `from "./a.js"`, `import "./a.js"` and `import("./a.js")`.
 SCRIPT_IMPORT = re.compile(r"""\b(?:from |import |import\()["'](\.[^"']+)["']""")

@@ -7,7 +7,7 @@ from pathlib import Path
 import aeorsync
 from tests.support.checkout import syntax_nodes
 
-API = Path(aeorsync.__file__).parent / "api"
+API = Path(aeorsync.__file__).parent / "node" / "api"
 CHANGES = re.compile(
     r"(?:(repository|tree|snapshots)\.commit|write_lifecycle|roster\.remove|leaving\.(begin|stay)"
     r"|(accounts|users|policies|roles)\.(add|change|remove|remove_user|revoke)|revocations\.add)\Z"

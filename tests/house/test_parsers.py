@@ -2,7 +2,7 @@
 
 A parser is known by its name (`parse`, `parse_x`, `from_json`, ...) or by what it calls: a decoder
 of msgspec, JSON, TOML, hex, base64 or structs. What is left out says why. Two packages need no
-entries: `runtime.system` reads only what the operating system returns or this user stored, and a
+entries: `system` reads only what the operating system returns or this user stored, and a
 function in `cli` that calls no decoder parses a command-line argument.
 """
 
@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
-from tests.support.checkout import syntax_nodes
+from tests.support.checkout import short_name, syntax_nodes
 from tools.fuzz.parser_table import PARSERS
 
 PACKAGE = Path(__file__).parents[2] / "aeorsync"
@@ -107,7 +107,7 @@ ANSWERS = {
 def functions() -> Iterator[tuple[str, str, ast.AST | None]]:
     """Every function of the package: its module, its name, and itself if it may decode."""
     for path in sorted(PACKAGE.rglob("*.py")):
-        module = ".".join(path.relative_to(PACKAGE).with_suffix("").parts)
+        module = short_name(path)
         text = path.read_text()
         lines = text.split("\n")
         found: list[tuple[str, ast.AST]] = [("", syntax_nodes(text)[0])]
@@ -138,7 +138,7 @@ def looks_like_a_parser() -> dict[str, bool]:
         is_named = NAME.match(last) and not module.startswith("cli.")
         reads = function and module not in TRUSTED | ANSWERS and calls(function)
         full = f"{module}:{name}"
-        is_local = module.startswith("runtime.system.")
+        is_local = module.startswith("system.")
         found[full] = not is_local and bool(found.get(full) or is_named or reads)
     return found
 

@@ -16,23 +16,25 @@ from tests.support.checkout import ROOT, qualified_names, syntax_nodes
 PACKAGE = ROOT / "aeorsync"
 RUFF = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["ruff"]["lint"]
 BANS = {name: ban["msg"] for name, ban in RUFF["flake8-tidy-imports"]["banned-api"].items()}
-PLATFORM_BANS = {name for name, message in BANS.items() if "runtime.system" in message}
-IMPLEMENTATIONS = [f"runtime/system/{name}/*" for name in ("linux", "macos", "posix", "windows")]
+PLATFORM_BANS = {
+    name for name, message in BANS.items() if re.search(r"(use|or|ask) system\b", message)
+}
+IMPLEMENTATIONS = [f"system/{name}/*" for name in ("linux", "macos", "posix", "windows")]
 ENVIRONMENT = {"os.environ", "os.getenv"}
 
 EXEMPTIONS = {
     **dict.fromkeys(IMPLEMENTATIONS, PLATFORM_BANS),
     # These read the system's own variables, which are no settings of aeorsync.
-    "runtime/system/macos/native/feature.py": ENVIRONMENT,
-    "runtime/system/macos/desktop.py": ENVIRONMENT,
-    "runtime/system/macos/services.py": ENVIRONMENT,
-    "runtime/system/posix/service_commands.py": ENVIRONMENT,
-    "runtime/system/posix/wsl.py": ENVIRONMENT,
-    "runtime/system/windows/services.py": ENVIRONMENT,
-    "runtime/system/windows/terminal.py": ENVIRONMENT,
-    "runtime/system/windows/user.py": ENVIRONMENT,
-    "runtime/system/__init__.py": {"sys.platform"},
-    "runtime/system/conformance.py": {"sys.platform"},
+    "system/macos/native/feature.py": ENVIRONMENT,
+    "system/macos/desktop.py": ENVIRONMENT,
+    "system/macos/services.py": ENVIRONMENT,
+    "system/posix/service_commands.py": ENVIRONMENT,
+    "system/posix/wsl.py": ENVIRONMENT,
+    "system/windows/services.py": ENVIRONMENT,
+    "system/windows/terminal.py": ENVIRONMENT,
+    "system/windows/user.py": ENVIRONMENT,
+    "system/__init__.py": {"sys.platform"},
+    "system/conformance.py": {"sys.platform"},
     "config/*": ENVIRONMENT,
     "remote/proxies.py": ENVIRONMENT,
     "runtime/blocking.py": {"asyncio.to_thread", "anyio.to_thread.run_sync"},
@@ -84,7 +86,7 @@ def test_only_the_platform_layer_uses_system_specific_calls_and_paths() -> None:
         ("folder/a.py", "open(f'/proc/self/fd/{3}')", "/proc/self/fd/"),
         ("folder/a.py", "import sys; sys.platform  # noqa: TID251", "sys.platform"),
         ("config/a.py", "import os as system; system.geteuid()", "os.geteuid"),
-        ("runtime/system/linux/a.py", "import time; time.time()", "time.time"),
+        ("system/linux/a.py", "import time; time.time()", "time.time"),
     ],
 )
 def test_a_forbidden_use_is_noticed(place: str, source: str, name: str) -> None:
@@ -92,11 +94,11 @@ def test_a_forbidden_use_is_noticed(place: str, source: str, name: str) -> None:
 
 
 def test_every_part_is_type_checked_against_its_protocol_on_every_system() -> None:
-    system = PACKAGE / "runtime" / "system"
+    system = PACKAGE / "system"
     parts = {path.stem for path in (system / "interface").glob("[a-z]*.py")}
     tree = ast.parse((system / "conformance.py").read_text("utf-8"))
     imported = {
-        node.names[0].name.removeprefix("aeorsync.runtime.system.")
+        node.names[0].name.removeprefix("aeorsync.system.")
         for node in ast.walk(tree)
         if isinstance(node, ast.Import)
     }

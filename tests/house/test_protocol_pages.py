@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from aeorsync import errors
-from aeorsync.api.web import problems
-from aeorsync.api.web.problems import MethodError, RouteError
-from aeorsync.api.web.router import Router
 from aeorsync.errors import AeorError, StartupError
-from aeorsync.server.endpoints import ENDPOINTS
+from aeorsync.node.api.web import problems
+from aeorsync.node.api.web.problems import MethodError, RouteError
+from aeorsync.node.api.web.router import Router
+from aeorsync.node.server.endpoints import ENDPOINTS
 
 ROOT = Path(__file__).parents[2]
 PAGES = {

@@ -15,8 +15,8 @@ import msgspec
 import pytest
 from msgspec import inspect
 
-from aeorsync.api.file_events import EntriesPayload, EventEnvelope
-from aeorsync.server.endpoints import ENDPOINTS
+from aeorsync.node.api.file_events import EntriesPayload, EventEnvelope
+from aeorsync.node.server.endpoints import ENDPOINTS
 
 ROOT = Path(__file__).parents[2]
 HEADER = "| field | type | absent | meaning |"

@@ -2,12 +2,12 @@
 
 import re
 
-from aeorsync.api.web import cors, endpoint
-from aeorsync.api.web.endpoint import Audience, Revisions
-from aeorsync.api.web.router import Router
-from aeorsync.desktop.page.forwarding import is_forwarded
+from aeorsync.device.desktop.page.forwarding import is_forwarded
 from aeorsync.errors import AeorError
-from aeorsync.server.endpoints import ENDPOINTS
+from aeorsync.node.api.web import cors, endpoint
+from aeorsync.node.api.web.endpoint import Audience, Revisions
+from aeorsync.node.api.web.router import Router
+from aeorsync.node.server.endpoints import ENDPOINTS
 from tests.support.api.access_matrix import APP_FILES, APP_TRASH, APP_UPLOADS, APP_VERSIONS, ROWS
 from tests.support.api.fork_requests import CHANGES, READS
 

@@ -16,9 +16,9 @@ DOORS = {
         {
             "runtime/concurrency/threads.py",
             "runtime/concurrency/loop_thread.py",
-            "folder/watch/watch.py",
-            "folder/disk/file_content.py",
-            "folder/download/local_writer.py",
+            "device/folder/watch/watch.py",
+            "device/folder/disk/file_content.py",
+            "device/folder/download/local_writer.py",
         },
     ),
     "time": (
@@ -26,16 +26,16 @@ DOORS = {
         {
             "runtime/clock.py",
             "cli/sync/live.py",
-            "folder/ledger/lock.py",
-            "runtime/system/linux/fuse.py",
-            "runtime/system/linux/locks.py",
-            "runtime/system/linux/network.py",
-            "runtime/system/linux/processes.py",
-            "runtime/system/posix/cron.py",
+            "device/folder/ledger/lock.py",
+            "system/linux/fuse.py",
+            "system/linux/locks.py",
+            "system/linux/network.py",
+            "system/linux/processes.py",
+            "system/posix/cron.py",
         },
     ),
 }
-NEVER_SIMULATED = ("runtime/system/checks/", "runtime/system/macos/", "runtime/system/windows/")
+NEVER_SIMULATED = ("system/checks/", "system/macos/", "system/windows/")
 """These wait for the real system, and the simulation runs none of them."""
 
 

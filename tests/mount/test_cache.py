@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from aeorsync.core.hashing import content_hash
-from aeorsync.mount.cache import BLOCK_SIZE, BlockCache
+from aeorsync.device.mount.cache import BLOCK_SIZE, BlockCache
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 from aeorsync.wire.limits import MIB
 
 BLOCK = bytes(range(256)) * (BLOCK_SIZE // 256)

@@ -19,11 +19,11 @@ from aeorsync.client.calls.uploads import ChunkUploader
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import parse
+from aeorsync.device.mount import content, fetching
+from aeorsync.device.mount.cache import BLOCK_SIZE, BlockCache
+from aeorsync.device.mount.content import ContentReader, FileReader, RemoteFile
 from aeorsync.errors import UnavailableError
-from aeorsync.mount import content, fetching
-from aeorsync.mount.cache import BLOCK_SIZE, BlockCache
-from aeorsync.mount.content import ContentReader, FileReader, RemoteFile
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 from aeorsync.wire.limits import KIB, MIB
 from tests.support.loopback.relay import Relay
 from tests.support.nodes.processes import NodeProcess, wait_until

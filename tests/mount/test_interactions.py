@@ -12,10 +12,10 @@ import httpx
 import pytest
 
 from aeorsync.core.versions import Kind
-from aeorsync.folder.ledger.journal import ChangeKind
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model import remote
-from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
+from aeorsync.device.folder.ledger.journal import ChangeKind
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model import remote
+from aeorsync.device.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.wire.limits import MIB
 from tests.folder.scenarios import sign_in_laptop
 from tests.mount.places import PASSPHRASE, Place, files_in, names_in, place_on

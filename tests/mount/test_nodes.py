@@ -2,10 +2,10 @@
 
 from contextlib import closing
 
-from aeorsync.mount import nodes
-from aeorsync.mount.cold_nodes import ColdNodes
-from aeorsync.mount.nodes import NodeTable, OpenHandle
-from aeorsync.runtime.system.interface.fuse import ROOT_NODE
+from aeorsync.device.mount import nodes
+from aeorsync.device.mount.cold_nodes import ColdNodes
+from aeorsync.device.mount.nodes import NodeTable, OpenHandle
+from aeorsync.system.interface.fuse import ROOT_NODE
 
 
 def look_up(table: NodeTable, name: str) -> int:

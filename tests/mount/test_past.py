@@ -11,9 +11,9 @@ from aeorsync import AsyncClient, BadRequestError, Client, NotFoundError
 from aeorsync.client.base import BaseClient
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind
-from aeorsync.folder.model.remote import RemoteState
-from aeorsync.mount import past
-from aeorsync.mount.past import PastEntry, list_past
+from aeorsync.device.folder.model.remote import RemoteState
+from aeorsync.device.mount import past
+from aeorsync.device.mount.past import PastEntry, list_past
 from tests.support.library.private_folders import chunks_of, moment, plant
 from tests.support.nodes.processes import NodeProcess
 from tests.support.private.fast_kdf import quick_stretch

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.values import Exit
-from aeorsync.folder.ledger.user_pauses import Pauses
+from aeorsync.device.folder.ledger.user_pauses import Pauses
 from aeorsync.runtime import private_marker
 from tests.mount.places import Place, error_of, files_in, place_on
 from tests.support.commands.recommended import advised

@@ -167,7 +167,7 @@ def test_no_line_is_lost_while_two_mounts_append_to_the_same_files(node, tmp_pat
 
 _BUSY_LEDGER = """
 import asyncio, contextlib
-from aeorsync.mount.overlay import Overlay
+from aeorsync.device.mount.overlay import Overlay
 changing = Overlay.changing
 @contextlib.asynccontextmanager
 async def wait_and_change(self, **options):

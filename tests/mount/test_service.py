@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.values import Exit
-from aeorsync.runtime.system import fuse
-from aeorsync.service.mounts import MountPoint
+from aeorsync.device.service.mounts import MountPoint
+from aeorsync.system import fuse
 from tests.mount.places import read_or_none
 from tests.support.commands.machines import CRONTAB, SYSTEMCTL, Machine, Make, machine
 from tests.support.folders.mounted import skip_without_fuse

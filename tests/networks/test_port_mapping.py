@@ -10,7 +10,7 @@ from tests.support.networks.router import Router
 from tests.support.processes import systemd_sandbox
 
 ROOT = Path(__file__).parents[2]
-USER_UNIT = ROOT / "aeorsync/runtime/system/linux/aeorsync-node.service"
+USER_UNIT = ROOT / "aeorsync/system/linux/aeorsync-node.service"
 SYSTEM_UNIT = ROOT / "systemd/aeorsync.service"
 NAS = "192.168.1.10"
 URL = f"https://{HOME_PUBLIC}:6830"

@@ -8,16 +8,16 @@ from urllib.parse import quote
 import msgspec
 import pytest
 
-from aeorsync.adapters.aeordb import cycle as aeordb_cycle
 from aeorsync.core.globs import Globs
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Entry, encode_entry
+from aeorsync.device.folder.disk import names as local_names
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
-from aeorsync.folder.disk import names as local_names
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.transfer.archive import ArchiveEncoder, Header
-from aeorsync.storage.transfer.importing import import_archive
+from aeorsync.node.adapters.aeordb import cycle as aeordb_cycle
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.transfer.archive import ArchiveEncoder, Header
+from aeorsync.node.storage.transfer.importing import import_archive
 from aeorsync.wire.sync import KeyedEntry
 from tests.support.api.nodes import NodeClient
 from tests.support.cluster.cycles import cycle

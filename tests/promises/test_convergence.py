@@ -10,9 +10,9 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import Kind, Version, decode_entry
 from aeorsync.errors import AeorError
-from aeorsync.storage.changes.operations import delete, make_folder, rename
-from aeorsync.storage.changes.resolve import resolve
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.changes.operations import delete, make_folder, rename
+from aeorsync.node.storage.changes.resolve import resolve
+from aeorsync.node.storage.repository import Repository
 from tests.support.storage.repositories import (
     entry_at,
     exchange,

@@ -17,11 +17,11 @@ from random import Random
 import pytest
 
 from aeorsync.errors import AeorError, CorruptError, StartupError
-from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.data_folder import open_repository as open_folder
-from aeorsync.storage.maintenance.verify import verify
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.signing_key import approve_key, load_or_create_key
+from aeorsync.node.storage.data_folder import DataFolder
+from aeorsync.node.storage.data_folder import open_repository as open_folder
+from aeorsync.node.storage.maintenance.verify import verify
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.signing_key import approve_key, load_or_create_key
 from tests.support.cluster.cycles import random_bytes, remove
 from tests.support.messages import assert_mentions
 from tests.support.seeded import seeded_bytes

@@ -8,13 +8,13 @@ import pytest
 from aeorsync.cli.devices.joined_node import find_joined_node
 from aeorsync.cli.devices.service import mount_services
 from aeorsync.config import service_environment
+from aeorsync.device.folder.ledger.registry import FolderRegistry
+from aeorsync.device.folder.ledger.user_pauses import Pauses
+from aeorsync.device.folder.local_checks import last_synced
+from aeorsync.device.folder.model.remote import RemoteScope
+from aeorsync.device.service.mounts import MountPoint
 from aeorsync.errors import StartupError
-from aeorsync.folder.ledger.registry import FolderRegistry
-from aeorsync.folder.ledger.user_pauses import Pauses
-from aeorsync.folder.local_checks import last_synced
-from aeorsync.folder.model.remote import RemoteScope
-from aeorsync.service.mounts import MountPoint
-from aeorsync.storage.data_folder import DataFolder
+from aeorsync.node.storage.data_folder import DataFolder
 
 GARBAGE = b'{"\xff'
 READERS: dict[str, Callable[[Path], object]] = {

@@ -19,8 +19,8 @@ import httpx
 import pytest
 
 from aeorsync.errors import CorruptError
-from aeorsync.server.http1 import RESERVED_FILES
-from aeorsync.storage.maintenance.verify import verify
+from aeorsync.node.server.http1 import RESERVED_FILES
+from aeorsync.node.storage.maintenance.verify import verify
 from tests.support.cluster.cycles import random_bytes
 from tests.support.disks.failing_disk import SmallDisk, limit
 from tests.support.nodes.processes import NodeProcess, wait_until

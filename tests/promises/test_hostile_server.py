@@ -18,12 +18,12 @@ import zstandard
 
 from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.core.hashing import chunk_id
+from aeorsync.device.folder.disk import temp_names
+from aeorsync.device.folder.disk.root import RootGoneError
+from aeorsync.device.folder.guard.holds import MassDeletionError
+from aeorsync.device.folder.model.events import Problem, ProblemReason
+from aeorsync.device.folder.model.options import Options
 from aeorsync.errors import AeorError, BadRequestError
-from aeorsync.folder.disk import temp_names
-from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.guard.holds import MassDeletionError
-from aeorsync.folder.model.events import Problem, ProblemReason
-from aeorsync.folder.model.options import Options
 from aeorsync.wire.framing import Chunk, Codec
 from tests.support.folders.hostile import HostileServer, Victim, diff_page, file_entry, link_entry
 from tools.fuzz.bad_names import NAMES, Verdict

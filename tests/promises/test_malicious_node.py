@@ -8,9 +8,9 @@ import random
 import pytest
 
 from aeorsync import AsyncClient
-from aeorsync.folder.guard.holds import release_forged
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.observe import forgeries
+from aeorsync.device.folder.guard.holds import release_forged
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.observe import forgeries
 from aeorsync.runtime import randomness
 from aeorsync.wire.sync import VersionStatusReply
 from tests.support.folders.synced_folders import RandomEditModel, tree

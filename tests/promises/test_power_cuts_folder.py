@@ -6,9 +6,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.download.local_writer import OpenDirectories
-from aeorsync.folder.moves.on_disk import Rename, rename_all
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.download.local_writer import OpenDirectories
+from aeorsync.device.folder.moves.on_disk import Rename, rename_all
 from tests.support.disks.crash_recordings import left
 from tools.crashes.folder import STORIES, FolderStory
 from tools.crashes.stories import cut_everywhere, cut_here_and_there, record

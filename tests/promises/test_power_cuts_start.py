@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.errors import StartupError
-from aeorsync.storage.data_folder import DataFolder, open_repository
+from aeorsync.node.storage.data_folder import DataFolder, open_repository
 from tools.crashes.start import STORIES
 from tools.crashes.stories import Story, cut_here_and_there
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cluster.feed import PAGE_ITEMS
+from aeorsync.node.cluster.feed import PAGE_ITEMS
 from tools.simulation.defects import broken
 from tools.simulation.overtaking import LEAK
 from tools.simulation.running import decode, encode, make, play

@@ -10,14 +10,14 @@ import pytest
 
 from aeorsync.cli.admin.lost_nodes import replace_root_key_file
 from aeorsync.config import folders
+from aeorsync.device.folder.ledger.registry import FolderRecord
+from aeorsync.device.folder.local_checks.private_folders import PrivateFolders
+from aeorsync.device.folder.on_demand.status import find_unsent
 from aeorsync.errors import AeorError
-from aeorsync.folder.ledger.registry import FolderRecord
-from aeorsync.folder.local_checks.private_folders import PrivateFolders
-from aeorsync.folder.on_demand.status import find_unsent
-from aeorsync.storage.backup.peer_states import PEER_STATES, clear_checksum
-from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.store.packs import Packs
-from aeorsync.thumbnails.cache import ThumbnailCache
+from aeorsync.node.storage.backup.peer_states import PEER_STATES, clear_checksum
+from aeorsync.node.storage.data_folder import DataFolder
+from aeorsync.node.storage.store.packs import Packs
+from aeorsync.node.thumbnails.cache import ThumbnailCache
 
 type Fail = Callable[[str, Path], None]
 

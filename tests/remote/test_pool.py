@@ -14,7 +14,7 @@ from aeorsync.remote import connection, pool
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import Request
 from aeorsync.remote.trust import load_trust
-from aeorsync.runtime.system import processes
+from aeorsync.system import processes
 from tests.remote.servers import OK, Server, listening, serving
 from tests.support.loopback.certificates import CertificateAuthority
 from tests.support.timing.loops import until

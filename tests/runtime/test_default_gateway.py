@@ -3,8 +3,8 @@
 import socket
 from ipaddress import IPv4Address
 
-from aeorsync.runtime.system.linux.network import gateway_in_linux_routes
-from aeorsync.runtime.system.posix.network import gateway_in_bsd_route
+from aeorsync.system.linux.network import gateway_in_linux_routes
+from aeorsync.system.posix.network import gateway_in_bsd_route
 
 
 def routes(*rows: tuple[str, str, int, int]) -> str:

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from aeorsync.runtime import durable
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 
 
 @pytest.mark.parametrize(("umask", "given"), [(0, {}), (0o777, {"mode": 0o644})])

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.runtime.system.linux import mounts
+from aeorsync.system.linux import mounts
 
 
 @pytest.mark.parametrize(

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.runtime.system import files, volumes
-from aeorsync.runtime.system.checking import (
+from aeorsync.system import files, volumes
+from aeorsync.system.checking import (
     Check,
     NotSupportedError,
     find_checks,
 )
-from aeorsync.runtime.system.interface.files import (
+from aeorsync.system.interface.files import (
     ExchangeUnsupportedError,
     FileDescriptor,
     FileInUseError,

@@ -15,7 +15,7 @@ import pytest
 from aeorsync.cli.devices.service import node_service, sync_service
 from aeorsync.config.settings import Exit
 from aeorsync.runtime import service_log
-from aeorsync.runtime.system.posix.cron import Cron
+from aeorsync.system.posix.cron import Cron
 from tests.support.loopback.ports import free_port
 from tests.support.nodes.processes import NodeProcess, wait_until
 
@@ -99,7 +99,7 @@ def test_a_node_that_crashes_natively_logs_a_traceback(tmp_path: Path) -> None:
     with NodeProcess(tmp_path / "node") as node:
         crash(node.process)
     assert "Segmentation fault" in node.log
-    assert "aeorsync/server/node.py" in node.log
+    assert "aeorsync/node/server/node.py" in node.log
 
 
 def test_a_service_that_crashes_natively_writes_a_traceback_to_its_log_file(home: Path) -> None:
@@ -109,7 +109,7 @@ def test_a_service_that_crashes_natively_writes_a_traceback_to_its_log_file(home
         wait_until(lambda: "[info" in read_log(home, "node"), 120)
         crash(process)
     assert "Segmentation fault" in read_log(home, "node")
-    assert "aeorsync/server/node.py" in read_log(home, "node")
+    assert "aeorsync/node/server/node.py" in read_log(home, "node")
 
 
 def test_the_traceback_of_a_crash_goes_to_the_newest_log_file(

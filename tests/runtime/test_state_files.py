@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.runtime import state_files
 from aeorsync.runtime.state_files import StateFileError
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 
 
 def test_a_file_that_does_not_exist_is_absent(tmp_path: Path) -> None:

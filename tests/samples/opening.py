@@ -13,7 +13,7 @@ from typing import Any
 import httpx
 from blake3 import blake3
 
-from aeorsync.folder.ledger.registry import FolderRegistry
+from aeorsync.device.folder.ledger.registry import FolderRegistry
 from tests.support.nodes.processes import NodeProcess
 from tests.support.storage.samples import Sample
 from tests.support.timing.clock import skewed

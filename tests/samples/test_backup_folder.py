@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.storage.backup.destination import SECRET_FILES
-from aeorsync.storage.backup.inspection import read_origin
+from aeorsync.node.storage.backup.destination import SECRET_FILES
+from aeorsync.node.storage.backup.inspection import read_origin
 from tests.support.storage.backups import back_up, opened
 from tests.support.storage.repositories import files
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.cli.admin import relocation
-from aeorsync.storage.maintenance.verify import verify
+from aeorsync.node.storage.maintenance.verify import verify
 from tests.storage.stores import pack_files
 from tests.support.storage.backups import back_up, opened, read_files
 from tests.support.storage.cloned_chunks import format_version

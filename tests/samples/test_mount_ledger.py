@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from aeorsync import Client
-from aeorsync.service.mounts import MountPoint, mount_states
+from aeorsync.device.service.mounts import MountPoint, mount_states
 from tests.support.folders.mounted import MountProcess
 from tests.support.nodes.processes import NodeProcess
 from tests.support.storage.samples import Sample, of_kind

@@ -7,8 +7,8 @@ import pytest
 from blake3 import blake3
 
 from aeorsync.config.profiles import Profiles
-from aeorsync.folder.ledger.registry import FolderRegistry
-from aeorsync.storage.data_folder import DataFolder
+from aeorsync.device.folder.ledger.registry import FolderRegistry
+from aeorsync.node.storage.data_folder import DataFolder
 from tests.samples.opening import (
     FILES,
     assert_same_answers,

@@ -19,7 +19,7 @@ ONE = "def test_one(): pass\n"
 FILES = {
     ".gitignore": "__pycache__",
     "pytest.toml": '[pytest]\ntestpaths = ["tests"]\npythonpath = ["."]\n',
-    "aeorsync/mount/cache.py": "",
+    "aeorsync/device/mount/cache.py": "",
     "tests/__init__.py": "",
     "tools/__init__.py": "",
     "tests/api/test_cheap.py": ONE,
@@ -132,7 +132,7 @@ def test_a_landing_says_if_it_cannot_find_the_changed_tests(clone: Path) -> None
 
 
 def test_changed_adds_the_directory_of_a_changed_package(clone: Path) -> None:
-    (clone / "aeorsync/mount/cache.py").write_text("SIZE = 1")
+    (clone / "aeorsync/device/mount/cache.py").write_text("SIZE = 1")
     assert run(clone, "--changed")[0] == CORE | {MOUNT}
     git(clone, "commit", "-am", "second")
     assert run(clone, "--changed")[0] == CORE
@@ -157,7 +157,7 @@ def test_a_landing_refuses_a_malformed_rotation(clone: Path, text: str) -> None:
     ("file", "directories"),
     [
         ("aeorsync/console/static/js/main.js", ["console"]),
-        ("aeorsync/runtime/system/linux/files.py", ["runtime", "system"]),
+        ("aeorsync/system/linux/files.py", ["runtime", "system"]),
         ("aeorsync/errors.py", []),
         ("docs/guide/install.md", ["nodes/documentation"]),
         ("LICENSE", []),

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from aeorsync.search import decoding
-from aeorsync.search.decoding import decode
+from aeorsync.node.search import decoding
+from aeorsync.node.search.decoding import decode
 
 TEXT = "Grüße aus Köln, 10 €\nzweite Zeile\n" * 20
 

@@ -7,9 +7,9 @@ from zipfile import BadZipFile, ZipFile
 
 import pytest
 
-from aeorsync.search import decoding, formats
-from aeorsync.search.extract import MAX_TEXT, read_text
-from aeorsync.search.formats import ExtractorKind, extractor_for
+from aeorsync.node.search import decoding, formats
+from aeorsync.node.search.extract import MAX_TEXT, read_text
+from aeorsync.node.search.formats import ExtractorKind, extractor_for
 from tests.search import samples
 
 

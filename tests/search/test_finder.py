@@ -9,10 +9,10 @@ from hypothesis import strategies as st
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath, from_key, parse, to_key
-from aeorsync.search import finder
-from aeorsync.search.finder import FoundIn, SearchCursor, path_hints
-from aeorsync.search.index import HEAD_CHARS
-from aeorsync.search.words import name_tokens
+from aeorsync.node.search import finder
+from aeorsync.node.search.finder import FoundIn, SearchCursor, path_hints
+from aeorsync.node.search.index import HEAD_CHARS
+from aeorsync.node.search.words import name_tokens
 from tests.support.storage.repositories import put
 from tests.support.storage.search import IndexedRepository
 

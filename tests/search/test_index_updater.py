@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from aeorsync.core.paths import parse
+from aeorsync.node.search import index_updater
+from aeorsync.node.search.database import Counts, full_text
+from aeorsync.node.search.index_updater import RETRY_DELAY_MS
+from aeorsync.node.storage.changes.operations import delete, rename
 from aeorsync.runtime.worker import WorkerExitedError
-from aeorsync.search import index_updater
-from aeorsync.search.database import Counts, full_text
-from aeorsync.search.index_updater import RETRY_DELAY_MS
-from aeorsync.storage.changes.operations import delete, rename
 from tests.search import samples
 from tests.support.storage.repositories import exchange, memory_repository, put
 from tests.support.storage.search import IndexedRepository
@@ -151,7 +151,7 @@ def test_an_index_that_had_to_be_replaced_gets_all_files_again(
 def test_missing_content_is_retried_later_without_side_effects(
     kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("aeorsync.storage.content.files._READ_BATCH", 1)
+    monkeypatch.setattr("aeorsync.node.storage.content.files._READ_BATCH", 1)
     text = f"text {random.Random(0).randbytes(300_000).hex()}"
     version = put(kept.repository, "/a.txt", text.encode())
     *_, name = [name for _, name, _ in kept.repository.references(version.content)]

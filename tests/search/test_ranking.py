@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from aeorsync.errors import BadRequestError
-from aeorsync.search.ranking import (
+from aeorsync.node.search.ranking import (
     MAX_SNIPPET_CHARS,
     has_all_words,
     name_score,
@@ -15,7 +15,7 @@ from aeorsync.search.ranking import (
     text_score,
     text_snippet,
 )
-from aeorsync.search.words import fold, normalize_text, parse_query, separate_words
+from aeorsync.node.search.words import fold, normalize_text, parse_query, separate_words
 
 
 def score(name: str, words: str) -> float | None:

@@ -11,13 +11,13 @@ import pytest
 
 from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.errors import UnavailableError
+from aeorsync.node.search import service
+from aeorsync.node.search.finder import Finder, SearchCursor, SearchQuery
+from aeorsync.node.search.service import SearchService
+from aeorsync.node.search.words import parse_query
+from aeorsync.node.storage.commit.writer import Committed
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.runtime.worker import WorkerExitedError
-from aeorsync.search import service
-from aeorsync.search.finder import Finder, SearchCursor, SearchQuery
-from aeorsync.search.service import SearchService
-from aeorsync.search.words import parse_query
-from aeorsync.storage.commit.writer import Committed
 from tests.support.disks.small_disk import fill_disk, tmpfs
 from tests.support.storage.repositories import put
 from tests.support.storage.search import IndexedRepository, InProcessIndexer

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from aeorsync.errors import BadRequestError
-from aeorsync.search.words import (
+from aeorsync.node.search.words import (
     MAX_QUERY_CHARS,
     MAX_WORDS,
     SearchTerm,

@@ -11,9 +11,9 @@ from zipfile import ZIP_DEFLATED, ZipFile
 
 import pytest
 
-from aeorsync.runtime.system import processes
+from aeorsync.node.search.worker import IndexerProcess
 from aeorsync.runtime.worker import MEMORY_LIMIT, WorkerExitedError
-from aeorsync.search.worker import IndexerProcess
+from aeorsync.system import processes
 from tests.search import samples
 
 

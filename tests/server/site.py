@@ -14,8 +14,8 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from aeorsync.server import http1
-from aeorsync.server.web_server import WebServer
+from aeorsync.node.server import http1
+from aeorsync.node.server.web_server import WebServer
 from tests.support.timing.loops import until
 
 GET = b"GET /%d HTTP/1.1\r\nHost: x\r\n\r\n"

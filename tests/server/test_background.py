@@ -4,7 +4,7 @@ import pytest
 
 from aeorsync.config.settings import Exit, load
 from aeorsync.errors import StartupError
-from aeorsync.server.background import process_url
+from aeorsync.node.server.background import process_url
 
 SHARED = {
     "store": "shared",

@@ -11,8 +11,8 @@ import pytest
 from aeorsync.core.auth.certificates import CertificateAuthority
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError
+from aeorsync.node.server.certificate import OwnCertificate
 from aeorsync.remote.trust import trust_cluster
-from aeorsync.server.certificate import OwnCertificate
 from tests.support.timing.clock import FakeClock
 
 DAY_MS = 86_400_000
@@ -101,7 +101,7 @@ async def test_old_certificate_is_kept_when_the_disk_is_full(kept: CertificateHa
     before, full = kept.file.read_bytes(), OSError(28, "No space left on device")
     kept.clock.now += 300 * DAY_MS
     with (
-        patch("aeorsync.server.certificate.write_atomically", side_effect=full),
+        patch("aeorsync.node.server.certificate.write_atomically", side_effect=full),
         pytest.raises(StartupError, match="No space left"),
     ):
         await kept.own.renew()

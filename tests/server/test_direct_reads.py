@@ -12,10 +12,10 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from aeorsync.api.direct_reads import DirectRead
-from aeorsync.api.files import downloads
-from aeorsync.api.files.downloads import SMALL_FILE_BYTES
-from aeorsync.server.direct_reads import NodeProtocol
+from aeorsync.node.api.direct_reads import DirectRead
+from aeorsync.node.api.files import downloads
+from aeorsync.node.api.files.downloads import SMALL_FILE_BYTES
+from aeorsync.node.server.direct_reads import NodeProtocol
 from tests.api.streams import NO_TRUST, ServedNode, serve_node
 from tests.support.api.nodes import NodeClient, run_node_with_client
 from tests.support.api.sockets import connect, read_response
@@ -148,7 +148,7 @@ def test_pipelined_responses_keep_their_order_on_a_half_closed_connection(call, 
         writer.close()
         return responses, rest
 
-    with patch("aeorsync.server.half_close.PROBE_SECONDS", 600):
+    with patch("aeorsync.node.server.half_close.PROBE_SECONDS", 600):
         assert call.run(exchange()) == ([(200, FILES[path]) for path in paths], b"")
 
 

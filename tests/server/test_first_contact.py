@@ -4,13 +4,13 @@ from typing import Any
 
 import pytest
 
-from aeorsync.cluster.members.join import dial
 from aeorsync.core.auth.certificates import CertificateAuthority
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError
-from aeorsync.server import first_contact
-from aeorsync.server.first_contact import UnknownAuthorityError, establish_join_trust
+from aeorsync.node.cluster.members.join import dial
+from aeorsync.node.server import first_contact
+from aeorsync.node.server.first_contact import UnknownAuthorityError, establish_join_trust
 from tests.support.timing.loops import run
 
 ADDRESS = "https://nas:6830"

@@ -7,8 +7,8 @@ import pytest
 from starlette.responses import StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.server import half_close
-from aeorsync.server.http1 import LONG_BODY_BYTES
+from aeorsync.node.server import half_close
+from aeorsync.node.server.http1 import LONG_BODY_BYTES
 from tests.server.site import GET, IN_ASYNCIO, Site, serving, statuses
 from tests.support.timing.loops import until
 

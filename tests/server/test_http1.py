@@ -10,11 +10,11 @@ import pytest
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.api.state.caller_limits import MemoryBudget
+from aeorsync.node.api.state.caller_limits import MemoryBudget
+from aeorsync.node.server import body_protocol, http1
+from aeorsync.node.server.http1 import LONG_BODY_BYTES, RequestBody
 from aeorsync.runtime.long_body import ASGI_EXTENSION
 from aeorsync.runtime.long_body import BODY_BLOCK_SIZE as MOST
-from aeorsync.server import body_protocol, http1
-from aeorsync.server.http1 import LONG_BODY_BYTES, RequestBody
 from aeorsync.wire import limits
 from tests.server.site import GET, LAST, Site, refusal, statuses
 from tests.support.timing.loops import until

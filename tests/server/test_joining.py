@@ -3,8 +3,8 @@
 from pathlib import Path
 
 from aeorsync.core.auth.tokens import SigningKey
-from aeorsync.server.open_data import is_join_needed
-from aeorsync.storage.data_folder import DataFolder, GrantedJoin
+from aeorsync.node.server.open_data import is_join_needed
+from aeorsync.node.storage.data_folder import DataFolder, GrantedJoin
 from tests.support.storage.repositories import memory_repository
 from tests.support.timing.loops import run
 

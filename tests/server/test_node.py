@@ -4,8 +4,8 @@ import weakref
 from unittest.mock import Mock
 
 from aeorsync.config.settings import Settings, load
+from aeorsync.node.server.node import _serve_with_restarts
 from aeorsync.runtime.resources import reduce_gc_frequency
-from aeorsync.server.node import _serve_with_restarts
 
 
 def test_a_restart_frees_the_node_that_ran_before() -> None:

@@ -13,10 +13,10 @@ from structlog.testing import capture_logs
 
 from aeorsync.config import settings as config
 from aeorsync.errors import ConflictError
+from aeorsync.node.server import port_mapper
+from aeorsync.node.server.port_mapper import PortMapper
 from aeorsync.remote.routers.base import Gateway, NoRouterError
 from aeorsync.remote.routers.upnp_services import MAX_REQUESTS, MAX_RESPONSE_SIZE
-from aeorsync.server import port_mapper
-from aeorsync.server.port_mapper import PortMapper
 from aeorsync.wire.port_mapping import PortMappingStatus
 from tests.support.loopback.fake_router import (
     LOOPBACK,
@@ -449,5 +449,7 @@ async def test_a_upnp_description_causes_a_bounded_number_of_requests() -> None:
 
 
 def test_the_upnp_library_is_imported_only_when_needed() -> None:
-    code = "import sys, aeorsync.server.port_mapper; sys.exit('async_upnp_client' in sys.modules)"
+    code = (
+        "import sys, aeorsync.node.server.port_mapper;sys.exit('async_upnp_client' in sys.modules)"
+    )
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

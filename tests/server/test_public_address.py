@@ -10,7 +10,7 @@ import pytest
 import requests
 
 from aeorsync.config.settings import load
-from aeorsync.server import public_address
+from aeorsync.node.server import public_address
 from aeorsync.wire.public_address import PublicAddressRequest
 from tests.support.timing.clock import FakeClock
 

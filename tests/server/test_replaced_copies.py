@@ -10,9 +10,9 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.errors import DiskFullError
-from aeorsync.runtime.system import clones
-from aeorsync.server import replaced_copies
-from aeorsync.storage.store.embedded import EmbeddedStore
+from aeorsync.node.server import replaced_copies
+from aeorsync.node.storage.store.embedded import EmbeddedStore
+from aeorsync.system import clones
 from tests.storage.stores import (
     HEAD,
     chunk,

@@ -14,8 +14,8 @@ import pytest
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.server import http1, response
-from aeorsync.server.http1 import BoundedProtocol
+from aeorsync.node.server import http1, response
+from aeorsync.node.server.http1 import BoundedProtocol
 from aeorsync.wire.dates import format_date
 from aeorsync.wire.limits import KIB, MIB
 from tests.server.site import GET, IN_ASYNCIO, LAST, Site, statuses

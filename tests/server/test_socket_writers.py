@@ -10,12 +10,12 @@ from unittest.mock import patch
 import pytest
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.api.bodies.streaming import FileResponse, ResumableReader
 from aeorsync.errors import CorruptError
+from aeorsync.node.api.bodies.streaming import FileResponse, ResumableReader
+from aeorsync.node.server import http1
 from aeorsync.runtime import socket_writer
 from aeorsync.runtime.socket_writer import SocketWriter
-from aeorsync.runtime.system import network
-from aeorsync.server import http1
+from aeorsync.system import network
 from aeorsync.wire.limits import KIB, MIB
 from tests.server.site import GET, IN_ASYNCIO, Site
 from tests.support.seeded import seeded_bytes
@@ -86,7 +86,7 @@ async def test_long_files_come_whole_and_one_thread_at_a_time_writes(
             sent.append(self.sent)
 
     site.app = Files()
-    with patch("aeorsync.server.response.SocketWriter", Counted):
+    with patch("aeorsync.node.server.response.SocketWriter", Counted):
         got = await asyncio.gather(*(fetch(site, count, pause) for _ in range(readers)))
         await site.free()
     assert got == [[DATA] * count] * readers

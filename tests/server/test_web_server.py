@@ -16,10 +16,10 @@ from starlette.types import Receive, Scope, Send
 
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.errors import StartupError
+from aeorsync.node.server import http1, web_server
+from aeorsync.node.server.web_server import listen
 from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import blocking
-from aeorsync.server import http1, web_server
-from aeorsync.server.web_server import listen
 from aeorsync.wire import limits
 from aeorsync.wire.limits import MIB
 from tests.server.site import GET, Site, serving, statuses

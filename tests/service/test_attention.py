@@ -8,11 +8,11 @@ import pytest
 
 from aeorsync.cli.run import run
 from aeorsync.config.profiles import Profile, Profiles
-from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
-from aeorsync.service import attention
-from aeorsync.service.attention import identify_login, store_attention
-from aeorsync.service.folder_status import ClientState, FolderStatus
-from aeorsync.service.user_records import user_registry
+from aeorsync.device.folder.ledger.registry import FolderRecord, StatusRecord
+from aeorsync.device.service import attention
+from aeorsync.device.service.attention import identify_login, store_attention
+from aeorsync.device.service.folder_status import ClientState, FolderStatus
+from aeorsync.device.service.user_records import user_registry
 from aeorsync.wire.attention import AttentionItem
 
 URL = "http://127.0.0.1:1"

@@ -9,12 +9,12 @@ import pytest
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.values import Exit
 from aeorsync.core.paths import parse
-from aeorsync.folder import session
-from aeorsync.folder.ledger.registry import FolderRegistry
+from aeorsync.device.folder import session
+from aeorsync.device.folder.ledger.registry import FolderRegistry
+from aeorsync.device.service import runner
+from aeorsync.device.service.runner import FolderRunner, SyncOptions
+from aeorsync.device.service.screen import Screen
 from aeorsync.remote.bandwidth import BandwidthLimit
-from aeorsync.service import runner
-from aeorsync.service.runner import FolderRunner, SyncOptions
-from aeorsync.service.screen import Screen
 from tests.support.nodes.processes import NodeProcess
 from tests.support.timing.loops import run, until
 

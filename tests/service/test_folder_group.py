@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.folders import SyncSettings
+from aeorsync.device.service.folder_group import SettingsFile
 from aeorsync.errors import AeorError
-from aeorsync.service.folder_group import SettingsFile
 
 TABLE = '[[sync]]\nlocal = "~/docs"\nremote = "http://node/docs"\n'
 

@@ -12,19 +12,19 @@ import pytest
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.core.paths import parse
+from aeorsync.device.folder.disk.root import RootGoneError
+from aeorsync.device.folder.ledger import pause
+from aeorsync.device.folder.ledger.private_key import FILE, PrivateKey, write_key
+from aeorsync.device.folder.ledger.registry import FolderRecord, FolderState, StatusRecord
+from aeorsync.device.folder.ledger.user_pauses import Pauses
+from aeorsync.device.folder.model import events
+from aeorsync.device.folder.model.events import Problem, ProblemReason
+from aeorsync.device.service import reporter
+from aeorsync.device.service.attention import forget_attention, read_attention
+from aeorsync.device.service.folder_status import ClientState, FolderStatus
+from aeorsync.device.service.reporter import Reporter
+from aeorsync.device.service.status_writer import StatusWriter
 from aeorsync.errors import BusyError, NotFoundError, UnauthorizedError, UnavailableError
-from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.ledger import pause
-from aeorsync.folder.ledger.private_key import FILE, PrivateKey, write_key
-from aeorsync.folder.ledger.registry import FolderRecord, FolderState, StatusRecord
-from aeorsync.folder.ledger.user_pauses import Pauses
-from aeorsync.folder.model import events
-from aeorsync.folder.model.events import Problem, ProblemReason
-from aeorsync.service import reporter
-from aeorsync.service.attention import forget_attention, read_attention
-from aeorsync.service.folder_status import ClientState, FolderStatus
-from aeorsync.service.reporter import Reporter
-from aeorsync.service.status_writer import StatusWriter
 from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.device_reports import REPORT_INTERVAL_S, ReportRequest
 

@@ -6,8 +6,8 @@ import pytest
 
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.core.paths import parse
-from aeorsync.folder.ledger.registry import FolderRecord, FolderState
-from aeorsync.folder.model.events import (
+from aeorsync.device.folder.ledger.registry import FolderRecord, FolderState
+from aeorsync.device.folder.model.events import (
     NOT_ALL_WATCHED,
     Conflicted,
     Outcome,
@@ -17,9 +17,9 @@ from aeorsync.folder.model.events import (
     ProblemReason,
     Waiting,
 )
-from aeorsync.folder.status import Status
-from aeorsync.service import status_writer
-from aeorsync.service.status_writer import StatusWriter
+from aeorsync.device.folder.status import Status
+from aeorsync.device.service import status_writer
+from aeorsync.device.service.status_writer import StatusWriter
 
 PROBLEM = Problem("a", ProblemReason.NAME, "cannot be here")
 

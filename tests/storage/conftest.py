@@ -6,8 +6,8 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.shared import packs, pending
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.shared import packs, pending
 from tests.storage.shared.backends import SharedBackend
 from tests.support.storage.postgres import PostgresServer, running_postgres
 from tests.support.storage.repositories import memory_repository

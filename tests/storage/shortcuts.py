@@ -6,11 +6,11 @@ from unittest.mock import patch
 from aeorsync.core.chunks import manifest
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.versions import Version
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.maintenance.marking import GarbageMarker
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots import snapshots
-from aeorsync.storage.store.base import StoredChunk
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.maintenance.marking import GarbageMarker
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots import snapshots
+from aeorsync.node.storage.store.base import StoredChunk
 from tests.storage.stores import lose_chunks
 from tests.support.cluster.cycles import put_large
 from tests.support.storage.repositories import commit_operation, entry_at, put

@@ -9,9 +9,9 @@ from unittest.mock import patch
 from msgspec.structs import replace
 
 from aeorsync.core.hashing import chunk_id
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.store import packs
-from aeorsync.storage.store.base import Change, Commit, Head, Store, StoredChunk
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.store import packs
+from aeorsync.node.storage.store.base import Change, Commit, Head, Store, StoredChunk
 
 HEAD = first_head(7)
 

@@ -11,17 +11,17 @@ import pytest
 from aeorsync.core.auth.access import EVERYTHING, NOTHING, Access, Op
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
-from aeorsync.storage import chunk_index
-from aeorsync.storage.changes.operations import delete, rename
-from aeorsync.storage.chunk_access import (
+from aeorsync.node.storage import chunk_index
+from aeorsync.node.storage.changes.operations import delete, rename
+from aeorsync.node.storage.chunk_access import (
     DAY_MS,
     UPLOADED,
     TimestampedIdSet,
     UploadedChunks,
 )
-from aeorsync.storage.chunk_index import RETRY_MS, ChunkIndex
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.tree.views import View
+from aeorsync.node.storage.chunk_index import RETRY_MS, ChunkIndex
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.tree.views import View
 from tests.storage.shortcuts import texts
 from tests.support.seeded import seeded_bytes
 from tests.support.storage.repositories import commit_operation, open_repository, put, put_many

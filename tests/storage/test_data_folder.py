@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from aeorsync.errors import RetryableStartupError
-from aeorsync.storage.access.accounts import new_root_key
-from aeorsync.storage.data_folder import DataFolder, Identity, read_identity, write_identity
+from aeorsync.node.storage.access.accounts import new_root_key
+from aeorsync.node.storage.data_folder import DataFolder, Identity, read_identity, write_identity
 
 
 def test_first_writer_of_a_shared_identity_file_wins(tmp_path: Path) -> None:

@@ -7,9 +7,9 @@ import pytest
 
 from aeorsync.config.settings import load
 from aeorsync.errors import StartupError
-from aeorsync.server.open_data import load_or_create_identity
-from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.signing_key import (
+from aeorsync.node.server.open_data import load_or_create_identity
+from aeorsync.node.storage.data_folder import DataFolder
+from aeorsync.node.storage.signing_key import (
     approve_key,
     bind_key,
     former_cluster_names,

@@ -10,8 +10,8 @@ from obstore.store import MemoryStore as Bucket
 
 from aeorsync.core.hashing import node_id
 from aeorsync.errors import CorruptError, StaleError
-from aeorsync.storage.shared.store import SharedStore
-from aeorsync.storage.store.base import (
+from aeorsync.node.storage.shared.store import SharedStore
+from aeorsync.node.storage.store.base import (
     BEFORE_ALL,
     EVICTION_PERMIT,
     LOST_CHUNKS,
@@ -22,8 +22,8 @@ from aeorsync.storage.store.base import (
     Store,
     StoredChunk,
 )
-from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.store.movable import MovableStore, MovableStoreState
+from aeorsync.node.storage.store.embedded import EmbeddedStore
+from aeorsync.node.storage.store.movable import MovableStore, MovableStoreState
 from tests.storage.stores import (
     HEAD,
     chunk,

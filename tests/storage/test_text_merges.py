@@ -13,14 +13,14 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import Version, parse_entry
 from aeorsync.errors import NotFoundError, NotMergeableError, StaleError
-from aeorsync.storage.changes import operations
-from aeorsync.storage.changes.operations import FileState
-from aeorsync.storage.changes.resolve import resolve, undo_resolution
-from aeorsync.storage.commit.resolved_conflicts import find_resolved_conflict
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.history import history
-from aeorsync.storage.text_merges import commit_merge, compute_merge, plan_merge
-from aeorsync.storage.tree.snapshot_records import REPLACED, RESOLVED
+from aeorsync.node.storage.changes import operations
+from aeorsync.node.storage.changes.operations import FileState
+from aeorsync.node.storage.changes.resolve import resolve, undo_resolution
+from aeorsync.node.storage.commit.resolved_conflicts import find_resolved_conflict
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots.history import history
+from aeorsync.node.storage.text_merges import commit_merge, compute_merge, plan_merge
+from aeorsync.node.storage.tree.snapshot_records import REPLACED, RESOLVED
 from tests.support.storage.repositories import (
     commit_operation,
     entry_at,
@@ -356,7 +356,7 @@ def test_merges_by_different_rules_end_as_a_conflict_that_no_node_merges(nodes):
     a, b, c = nodes
     diverge(a, b)
     merge(a)
-    with patch("aeorsync.storage.text_merges.merge_texts", return_value=lines("AbcdeFX")):
+    with patch("aeorsync.node.storage.text_merges.merge_texts", return_value=lines("AbcdeFX")):
         merge(b)
     exchange(a, b, c)
     assert {(read(node), refusal(node)) for node in nodes} == {("AbcdeF AbcdeFX", "no_ancestor")}

@@ -8,9 +8,9 @@ import pytest
 from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.core.versions import Entry, decode_entry
 from aeorsync.errors import BadRequestError
-from aeorsync.storage.changes.operations import FileState, delete, put_file
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.changes.operations import FileState, delete, put_file
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.repository import Repository
 from tests.storage.shortcuts import conflicts
 from tests.support.storage.repositories import (
     commit_operation,

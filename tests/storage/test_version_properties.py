@@ -8,12 +8,12 @@ from random import Random
 import pytest
 
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
-from aeorsync.storage.changes.operations import delete
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots import restore as restoring
-from aeorsync.storage.snapshots import snapshots
-from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
-from aeorsync.storage.snapshots.snapshots import retained_roots
+from aeorsync.node.storage.changes.operations import delete
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots import restore as restoring
+from aeorsync.node.storage.snapshots import snapshots
+from aeorsync.node.storage.snapshots.revisions import ForkRevision, PastRevision
+from aeorsync.node.storage.snapshots.snapshots import retained_roots
 from tests.storage.shortcuts import commit_alone, snapshot, texts, tree_nodes
 from tests.support.storage.repositories import (
     commit_operation,

@@ -8,6 +8,14 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PACKAGE = sorted((ROOT / "aeorsync").rglob("*.py"))
+PROGRAMS = ("device", "node")
+PACKAGES = {
+    file.parent.name: ".".join(file.parent.relative_to(ROOT).parts)
+    for top in ("", *PROGRAMS)
+    for file in (ROOT / "aeorsync" / top).glob("*/__init__.py")
+    if file.parent.name not in PROGRAMS
+}
+"""The full name of each package of the base and of the two programs, by its short name."""
 
 
 def repository_files() -> list[Path]:
@@ -54,3 +62,9 @@ def qualified_names(source: str) -> Iterator[tuple[int, str]]:
             top, names = top.value, [top.attr, *names]
         if isinstance(top, ast.Name) and top.id in imported:
             yield owner.lineno, ".".join((imported[top.id], *names))
+
+
+def short_name(path: Path) -> str:
+    """Return a module's name as docstrings write it, such as ``api.commits``."""
+    parts = path.relative_to(ROOT / "aeorsync").with_suffix("").parts
+    return ".".join(parts[1:] if parts[0] in PROGRAMS else parts)

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.runtime.system.checking import Check, NotSupportedError, find_checks
+from aeorsync.system.checking import Check, NotSupportedError, find_checks
 
 CHECKS = find_checks()
 MAY_BE_LACKING = {

@@ -8,12 +8,12 @@ from contextlib import closing
 from pathlib import Path
 
 from aeorsync.core.copy_names import conflict_copy_name
+from aeorsync.node.storage.data_folder import DataFolder, open_repository
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.database import Database
+from aeorsync.node.storage.store.packs import Packs
 from aeorsync.runtime.sqlite_uri import sqlite_uri
-from aeorsync.runtime.system import files, volumes
-from aeorsync.storage.data_folder import DataFolder, open_repository
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.database import Database
-from aeorsync.storage.store.packs import Packs
+from aeorsync.system import files, volumes
 from aeorsync.wire.dates import format_date
 
 CHUNK = StoredChunk(b"n" * 32, 0, 5, b"a\r\n\x1ab")
@@ -78,7 +78,7 @@ def test_media_types_do_not_come_from_the_windows_registry() -> None:
 import mimetypes
 mimetypes.knownfiles.clear()
 mimetypes.MimeTypes.read_windows_registry = lambda self: self.add_type("wrong/type", ".pdf")
-from aeorsync.api.bodies.media_types import content_type
+from aeorsync.node.api.bodies.media_types import content_type
 print(mimetypes.guess_type("a.pdf")[0], content_type(None, "a.pdf", b""))
 from aeorsync.client.private.store import _guess_media_type
 print(_guess_media_type("/diary/a.pdf"))

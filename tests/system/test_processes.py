@@ -6,13 +6,13 @@ import sys
 
 import pytest
 
-from aeorsync.runtime.system import processes
-from aeorsync.runtime.system.interface.processes import Signal
+from aeorsync.system import processes
+from aeorsync.system.interface.processes import Signal
 
 PRELUDE = """
 import asyncio, os, sys
-from aeorsync.runtime.system import processes
-from aeorsync.runtime.system.interface.processes import Signal
+from aeorsync.system import processes
+from aeorsync.system.interface.processes import Signal
 """
 
 

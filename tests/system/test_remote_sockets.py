@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.remote.proxies import proxy_for
 from aeorsync.remote.routers.base import Gateway, NoRouterError, exchange_datagrams
-from aeorsync.runtime.system import network
+from aeorsync.system import network
 
 LOOPBACK = IPv4Address("127.0.0.1")
 

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from aeorsync.device.folder.ledger import heartbeat, private_key
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.errors import CorruptError
-from aeorsync.folder.ledger import heartbeat, private_key
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
-from aeorsync.runtime.system import user
+from aeorsync.system import user
 
 STATUS = StatusRecord(local="/f", url="http://a:1", path="/")
 

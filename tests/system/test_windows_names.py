@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.runtime.system.windows.names import name_error
+from aeorsync.system.windows.names import name_error
 
 
 @pytest.mark.parametrize(

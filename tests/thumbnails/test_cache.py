@@ -1,6 +1,6 @@
 """The cache stays within its size, and never returns a partial or purged thumbnail."""
 
-from aeorsync.thumbnails.cache import ThumbnailCache
+from aeorsync.node.thumbnails.cache import ThumbnailCache
 
 JPEG = b"\xff\xd8" + bytes(10_000) + b"\xff\xd9"
 

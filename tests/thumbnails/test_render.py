@@ -7,7 +7,7 @@ import struct
 import pytest
 from PIL import Image, ImageOps
 
-from aeorsync.thumbnails.render import render
+from aeorsync.node.thumbnails.render import render
 from tests.support.pictures import blank_png
 
 

@@ -23,8 +23,8 @@ READ_ENTRIES = r"""
 """
 SERVE_PAGE = """
     import sys
-    from aeorsync.desktop import instance
-    from aeorsync.desktop.page.server import PageServer
+    from aeorsync.device.desktop import instance
+    from aeorsync.device.desktop.page.server import PageServer
 
     with instance.claim(), PageServer(), instance.mark_running():
         print("serving", flush=True)

@@ -33,7 +33,7 @@ NOT_RUN_HERE = {
 PASSPHRASE = "pässword 🙂"
 _RUN_COMMANDS = """
     import io, json, os, sys
-    from aeorsync.runtime.system import terminal
+    from aeorsync.system import terminal
     terminal.prepare_process()
     from aeorsync.cli.run import run
 

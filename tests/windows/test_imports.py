@@ -4,9 +4,9 @@ from tests.support.checkout import PACKAGE, ROOT
 from tests.support.windows.wine import WindowsUser
 
 UNIX_ONLY = (
-    "aeorsync.runtime.system.linux",
-    "aeorsync.runtime.system.macos",
-    "aeorsync.runtime.system.posix",
+    "aeorsync.system.linux",
+    "aeorsync.system.macos",
+    "aeorsync.system.posix",
 )
 SHARED_STORE_PACKAGES = ("obstore", "psycopg")
 """The packages of the extra ``shared``, which is supported only on Linux."""

@@ -31,9 +31,9 @@ INSTALL_LINE = "uv tool install --python 3.15 git+URL"
 # Stands for the desktop app, whose Qt does not run under Wine.
 DESKTOP_PROCESS = """
 import threading
-from aeorsync.desktop import instance
-from aeorsync.runtime.system import processes
-from aeorsync.runtime.system.interface.processes import Signal
+from aeorsync.device.desktop import instance
+from aeorsync.system import processes
+from aeorsync.system.interface.processes import Signal
 
 is_stopping = threading.Event()
 with instance.claim(), processes.handle_signal(Signal.TERMINATE, is_stopping.set):

@@ -26,8 +26,8 @@ SAVE_LIKE_WORD_DURING_A_READ = """
     import sys
     from pathlib import Path
 
-    from aeorsync.folder.disk.root import SafeRoot
-    from aeorsync.runtime.system import files
+    from aeorsync.device.folder.disk.root import SafeRoot
+    from aeorsync.system import files
 
     path = Path(sys.argv[1])
     with (

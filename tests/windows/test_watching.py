@@ -16,7 +16,7 @@ from tests.support.windows.wine import WindowsProcess, WindowsUser, windows_path
 
 WITH_FREQUENT_SCANS = """
     from aeorsync.cli.entry import main
-    from aeorsync.folder.watch import triggers, watch
+    from aeorsync.device.folder.watch import triggers, watch
 
     triggers.WatchTiming = lambda **_: watch.WatchTiming(max_interval=0.5)
     main()

@@ -3,9 +3,9 @@
 import msgspec
 import pytest
 
-from aeorsync.api.snapshots.forks import PromotedReply
-from aeorsync.api.web.replies import CopiedReply, RestoredReply
 from aeorsync.client.model import CopyResult, PromoteResult, UndeleteResult
+from aeorsync.node.api.snapshots.forks import PromotedReply
+from aeorsync.node.api.web.replies import CopiedReply, RestoredReply
 
 
 @pytest.mark.parametrize(

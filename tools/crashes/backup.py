@@ -5,7 +5,7 @@ from pathlib import Path
 from random import Random
 
 from aeorsync.errors import StartupError
-from aeorsync.storage.backup.inspection import read_origin
+from aeorsync.node.storage.backup.inspection import read_origin
 from tests.support.storage.backups import back_up, collect, opened, read_files, write_files
 from tools.crashes.stories import Moment
 from tools.disk.disk import RecordedDisk

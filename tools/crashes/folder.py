@@ -31,17 +31,17 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import Content, Kind, decode_entry
-from aeorsync.folder import transfers
-from aeorsync.folder.disk import temp_names
-from aeorsync.folder.download import local_writer
-from aeorsync.folder.model.events import Outcome
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.session import FolderSync
+from aeorsync.device.folder import transfers
+from aeorsync.device.folder.disk import temp_names
+from aeorsync.device.folder.download import local_writer
+from aeorsync.device.folder.model.events import Outcome
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.session import FolderSync
+from aeorsync.node.storage.changes import operations
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.repository import Repository
 from aeorsync.remote.connection import Connection
 from aeorsync.runtime.concurrency import threads
-from aeorsync.storage.changes import operations
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.repository import Repository
 from tests.support.api.nodes import running
 from tests.support.cluster.cycles import random_bytes
 from tests.support.folders.local import AheadClock

@@ -18,8 +18,8 @@ from enum import Enum
 from pathlib import Path
 
 from aeorsync.errors import AeorError, UnavailableError
-from aeorsync.storage.maintenance.verify import verify
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.maintenance.verify import verify
+from aeorsync.node.storage.repository import Repository
 from tests.support.storage.repositories import files
 from tools.crashes import store
 from tools.crashes.folder import FolderStory

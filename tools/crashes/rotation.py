@@ -17,28 +17,28 @@ from uuid import UUID
 
 from msgspec.structs import replace
 
-from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cli.admin import lost_nodes, rotate_key
 from aeorsync.cli.admin.key_file import KeyFile
 from aeorsync.cli.admin.replace_key import ImportOptions, replace_key
-from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
-from aeorsync.cluster.rotation.completion import SUCCESSIONS
-from aeorsync.cluster.rotation.follower import RotationFollower
 from aeorsync.config.values import CommandError, Exit
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.public_links import PublicLink
 from aeorsync.core.auth.rotation import make_notice, open_notice, public_node_key
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import AeorError
+from aeorsync.node.api.web.startup_gate import StartupGate
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
+from aeorsync.node.cluster.rotation.completion import SUCCESSIONS
+from aeorsync.node.cluster.rotation.follower import RotationFollower
+from aeorsync.node.server import open_data as opening
+from aeorsync.node.server.open_data import OpenedData
+from aeorsync.node.storage.access.accounts import Accounts
+from aeorsync.node.storage.data_folder import DataFolder, open_repository
+from aeorsync.node.storage.records.members import Members
+from aeorsync.node.storage.rotation_files import RotationFiles
+from aeorsync.node.storage.signing_key import JOINED, fingerprint, load_or_create_key
 from aeorsync.runtime import log
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.server import open_data as opening
-from aeorsync.server.open_data import OpenedData
-from aeorsync.storage.access.accounts import Accounts
-from aeorsync.storage.data_folder import DataFolder, open_repository
-from aeorsync.storage.records.members import Members
-from aeorsync.storage.rotation_files import RotationFiles
-from aeorsync.storage.signing_key import JOINED, fingerprint, load_or_create_key
 from tests.support.cluster.rotations import (
     CLEANUP,
     LOST,

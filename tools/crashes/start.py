@@ -16,18 +16,18 @@ from unittest.mock import AsyncMock, patch
 import httpx
 import msgspec
 
-from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.config.profiles import Profile, Profiles
 from aeorsync.config.settings import AuthMode, Settings
 from aeorsync.core.auth.tokens import SigningKey
-from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
+from aeorsync.device.folder.ledger.registry import FolderRecord, StatusRecord
+from aeorsync.node.api.web.startup_gate import StartupGate
+from aeorsync.node.server import open_data as opening
+from aeorsync.node.server.open_data import OpenedData
+from aeorsync.node.storage.data_folder import DataFolder
+from aeorsync.node.storage.signing_key import fingerprint
 from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.server import open_data as opening
-from aeorsync.server.open_data import OpenedData
-from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.signing_key import fingerprint
 from aeorsync.wire.peers import JoinReply
 from tests.support.cluster.peer import make_response
 from tests.support.timing.loops import run

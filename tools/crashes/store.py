@@ -19,29 +19,29 @@ from aeorsync.core.auth.refresh_tokens import RefreshToken
 from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import Dot, Vector, decode_entry
-from aeorsync.storage.access.accounts import Accounts, new_root_key
-from aeorsync.storage.changes import operations, resolve
-from aeorsync.storage.changes.batch import (
+from aeorsync.node.storage.access.accounts import Accounts, new_root_key
+from aeorsync.node.storage.changes import operations, resolve
+from aeorsync.node.storage.changes.batch import (
     Batch,
     DeleteChange,
     FolderChange,
     PutChange,
     apply_batch,
 )
-from aeorsync.storage.changes.operations import FileState
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
-from aeorsync.storage.maintenance.verify import verify
-from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.tasks import CronItem, ScheduleStore, TaskStore
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots import restore as restoring
-from aeorsync.storage.snapshots import snapshots
-from aeorsync.storage.snapshots.revisions import ForkRevision
-from aeorsync.storage.store.base import Commit
-from aeorsync.storage.transfer.exporting import export
-from aeorsync.storage.transfer.importing import import_archive
+from aeorsync.node.storage.changes.operations import FileState
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.data_folder import DataFolder
+from aeorsync.node.storage.maintenance.collector import GRACE_MS, GarbageCollector
+from aeorsync.node.storage.maintenance.verify import verify
+from aeorsync.node.storage.records.members import Members
+from aeorsync.node.storage.records.tasks import CronItem, ScheduleStore, TaskStore
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots import restore as restoring
+from aeorsync.node.storage.snapshots import snapshots
+from aeorsync.node.storage.snapshots.revisions import ForkRevision
+from aeorsync.node.storage.store.base import Commit
+from aeorsync.node.storage.transfer.exporting import export
+from aeorsync.node.storage.transfer.importing import import_archive
 from tests.support.cluster.cycles import cycle, put_large, random_bytes, remove
 from tests.support.cluster.peer import FakePeer
 from tests.support.storage.cloned_chunks import clone_contents, copying_clones
@@ -360,7 +360,7 @@ def _clones(store: Store) -> None:
     contents = [random_bytes(6000, number) for number in range(8)]
 
     def reclaim(repository: Repository) -> None:
-        with copying_clones(), patch("aeorsync.storage.store.clones._MIN_RECLAIMED", 1):
+        with copying_clones(), patch("aeorsync.node.storage.store.clones._MIN_RECLAIMED", 1):
             repository.store.clones.reclaim()  # type: ignore[attr-defined]
 
     for number in range(4):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.runtime import durable
-from aeorsync.runtime.system import files, volumes
+from aeorsync.system import files, volumes
 from tests.support.disks.crash_recordings import left
 from tools.crashes.stories import require_complete, scratch
 from tools.disk.disk import RecordedDisk

@@ -17,7 +17,7 @@ import os
 from typing import Any, Self
 from unittest.mock import patch
 
-from aeorsync.runtime.system.linux import rename, syncing
+from aeorsync.system.linux import rename, syncing
 from tools.disk.calls import NEVER, Calls, refusing
 from tools.disk.notes import Notes
 from tools.disk.sqlite import TAP

@@ -13,7 +13,7 @@ from typing import Any, Self
 
 import msgspec
 
-from aeorsync.folder.ledger.registry import FolderRegistry, StatusRecord
+from aeorsync.device.folder.ledger.registry import FolderRegistry, StatusRecord
 from tests.support.nodes import probed_client
 from tests.support.nodes.idle import Activity, await_idle
 from tests.support.nodes.processes import wait_until

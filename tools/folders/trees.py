@@ -14,7 +14,7 @@ import blake3
 import httpx
 
 from aeorsync.core.copy_names import looks_like_copy
-from aeorsync.folder.local_checks import last_synced
+from aeorsync.device.folder.local_checks import last_synced
 from aeorsync.runtime import private_marker
 
 TEMP_PREFIX: Final = ".aeorsync-tmp-"

@@ -16,31 +16,7 @@ import jwt
 import msgspec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from aeorsync.adapters.aeordb import remote as remote_foreign
-from aeorsync.adapters.aeordb import states
-from aeorsync.adapters.aeordb.cycle import _parse_path as parse_foreign_path
-from aeorsync.adapters.dnsplane import messages as dns_messages
-from aeorsync.adapters.dnsplane import records as dns_records
-from aeorsync.adapters.nextcloud.photos import parse_search
-from aeorsync.api import events
-from aeorsync.api.clones import _parse_pieces as parse_pieces
-from aeorsync.api.cluster import peers
-from aeorsync.api.commits import CommitChunks
-from aeorsync.api.commits import _parse_header as parse_commit
-from aeorsync.api.dav import preconditions, properties, proppatch, resources, xml_documents
-from aeorsync.api.device_reports import parse_exchange_reply
-from aeorsync.api.files import change_groups
-from aeorsync.api.files.listing import parse_glob
-from aeorsync.api.request import credentials, positions
-from aeorsync.api.state.device_reports import parse_saved_reports
-from aeorsync.api.sync import diff
-from aeorsync.api.web.json_body import parse_body
-from aeorsync.api.web.query import Query
 from aeorsync.client.private import pieces, vault
-from aeorsync.cluster import push, push_receiver
-from aeorsync.cluster.peers import records as terms
-from aeorsync.cluster.peers.records import parse_filters, parse_label
-from aeorsync.cluster.pull import plan
 from aeorsync.config import folders, profiles, values
 from aeorsync.config import settings as config
 from aeorsync.config.values import RawValue
@@ -82,11 +58,54 @@ from aeorsync.core.text import decode_text
 from aeorsync.core.tree import diff as tree_diff
 from aeorsync.core.tree import nodes
 from aeorsync.core.tree.check import TreePosition
+from aeorsync.device.folder.disk import temp_names
+from aeorsync.device.folder.guard.git_checkouts import parse_index
+from aeorsync.device.folder.model import remote
+from aeorsync.device.folder.scan import ignore, patterns
+from aeorsync.device.service.overlaps import parse_sync_marker
 from aeorsync.errors import AeorError, BadRequestError
-from aeorsync.folder.disk import temp_names
-from aeorsync.folder.guard.git_checkouts import parse_index
-from aeorsync.folder.model import remote
-from aeorsync.folder.scan import ignore, patterns
+from aeorsync.node.adapters.aeordb import remote as remote_foreign
+from aeorsync.node.adapters.aeordb import states
+from aeorsync.node.adapters.aeordb.cycle import _parse_path as parse_foreign_path
+from aeorsync.node.adapters.dnsplane import messages as dns_messages
+from aeorsync.node.adapters.dnsplane import records as dns_records
+from aeorsync.node.adapters.nextcloud.photos import parse_search
+from aeorsync.node.api import events
+from aeorsync.node.api.clones import _parse_pieces as parse_pieces
+from aeorsync.node.api.cluster import peers
+from aeorsync.node.api.commits import CommitChunks
+from aeorsync.node.api.commits import _parse_header as parse_commit
+from aeorsync.node.api.dav import preconditions, properties, proppatch, resources, xml_documents
+from aeorsync.node.api.device_reports import parse_exchange_reply
+from aeorsync.node.api.files import change_groups
+from aeorsync.node.api.files.listing import parse_glob
+from aeorsync.node.api.request import credentials, positions
+from aeorsync.node.api.state.device_reports import parse_saved_reports
+from aeorsync.node.api.sync import diff
+from aeorsync.node.api.web.json_body import parse_body
+from aeorsync.node.api.web.query import Query
+from aeorsync.node.cluster import push, push_receiver
+from aeorsync.node.cluster.peers import records as terms
+from aeorsync.node.cluster.peers.records import parse_filters, parse_label
+from aeorsync.node.cluster.pull import plan
+from aeorsync.node.search import decoding, office
+from aeorsync.node.search.words import parse_query
+from aeorsync.node.storage.access.public_links import LinkUsage
+from aeorsync.node.storage.commit import replaced_versions
+from aeorsync.node.storage.records import dav_reads, node_metadata, purges
+from aeorsync.node.storage.records import policies as policy_records
+from aeorsync.node.storage.records.added_addresses import parse_address_record
+from aeorsync.node.storage.records.notifications import (
+    parse_sealed_record,
+    parse_sent_record,
+    parse_target,
+)
+from aeorsync.node.storage.records.roles import parse_role
+from aeorsync.node.storage.snapshots import snapshots as version_names
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.packs import BorrowedPacks
+from aeorsync.node.storage.transfer import archive, importing
+from aeorsync.node.storage.tree import snapshot_records
 from aeorsync.remote import messages as remote_asking
 from aeorsync.remote import peer, sse
 from aeorsync.remote.address_cache import parse_address_list, parse_cache_file
@@ -96,25 +115,6 @@ from aeorsync.remote.framed import error_from_frame
 from aeorsync.remote.peer import read_diff_page, read_tree_nodes, read_unchanged_reply
 from aeorsync.runtime import redact
 from aeorsync.runtime.compression import apply_delta, compress, decompress, make_delta
-from aeorsync.search import decoding, office
-from aeorsync.search.words import parse_query
-from aeorsync.service.overlaps import parse_sync_marker
-from aeorsync.storage.access.public_links import LinkUsage
-from aeorsync.storage.commit import replaced_versions
-from aeorsync.storage.records import dav_reads, node_metadata, purges
-from aeorsync.storage.records import policies as policy_records
-from aeorsync.storage.records.added_addresses import parse_address_record
-from aeorsync.storage.records.notifications import (
-    parse_sealed_record,
-    parse_sent_record,
-    parse_target,
-)
-from aeorsync.storage.records.roles import parse_role
-from aeorsync.storage.snapshots import snapshots as version_names
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.packs import BorrowedPacks
-from aeorsync.storage.transfer import archive, importing
-from aeorsync.storage.tree import snapshot_records
 from aeorsync.wire import (
     blobs,
     brief,
@@ -406,7 +406,7 @@ BODIES: Final[tuple[msgspec.Struct, ...]] = (
     wire_terms.LeaveRequest(7),
     blobs.CheckRequest([HEX]),
     conflicts.PickRequest("winner"),
-    conflicts.SettleRequest(pick="winner", paths=["/a"]),
+    conflicts.BulkResolveRequest(pick="winner", paths=["/a"]),
 )
 
 
@@ -1835,7 +1835,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "limit of deletions",
         given(folders.parse_max_delete),
         lines("50%", "7"),
-        ("config.folders:parse_max_delete", "folder.model.options:DeleteLimit.parse"),
+        ("config.folders:parse_max_delete", "core.delete_limit:DeleteLimit.parse"),
     ),
     Parser(
         "patterns of a file",

@@ -8,13 +8,13 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.cli.admin.key_file import KeyFile, read_key_file
-from aeorsync.cluster.rotation.follower import RotationFollower
 from aeorsync.core.auth.rotation import Notice, Rotation
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
+from aeorsync.node.cluster.rotation.follower import RotationFollower
+from aeorsync.node.storage.data_folder import DataFolder
+from aeorsync.node.storage.rotation_files import CleanupResult, LastRotation, RotationFiles
 from aeorsync.runtime.concurrency import threads
-from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.rotation_files import CleanupResult, LastRotation, RotationFiles
 from tests.support.api.nodes import client_of, running
 from tests.support.cluster.rotations import CLEANUP, NEW, NODE_KEYS, OLD, RECEIVER, known_nodes
 from tests.support.storage.repositories import memory_repository

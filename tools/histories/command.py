@@ -19,7 +19,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from aeorsync.folder import transfers
+from aeorsync.device.folder import transfers
 from tools.histories.histories import judge
 from tools.histories.steps import History, make, shorten
 

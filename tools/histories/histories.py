@@ -39,19 +39,19 @@ from typing import Any, Final, Self
 
 import httpx
 
-from aeorsync.cluster.peers.records import PeerState, SyncStatus
 from aeorsync.core.paths import from_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Kind, decode_entry
+from aeorsync.device.folder.guard.holds import MassDeletionError
+from aeorsync.device.folder.model.events import Outcome
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.session import FolderSync
 from aeorsync.errors import AeorError
-from aeorsync.folder.guard.holds import MassDeletionError
-from aeorsync.folder.model.events import Outcome
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.session import FolderSync
+from aeorsync.node.cluster.peers.records import PeerState, SyncStatus
+from aeorsync.node.storage.commit.replaced_versions import MIN_LIFETIME_MS, past_versions
+from aeorsync.node.storage.commit.resolved_conflicts import PastVersion
+from aeorsync.node.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.commit.replaced_versions import MIN_LIFETIME_MS, past_versions
-from aeorsync.storage.commit.resolved_conflicts import PastVersion
-from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from tests.support.api.nodes import StandaloneMember
 from tests.support.nodes.hosts import HookedTransport, Host, KilledError, pull
 from tools.folders.trees import Seen, digest, exchange, leaf_at, look, move_new, original_of

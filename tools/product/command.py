@@ -15,8 +15,8 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from aeorsync.runtime.system import fuse
-from aeorsync.runtime.system.interface.fuse import MountError
+from aeorsync.system import fuse
+from aeorsync.system.interface.fuse import MountError
 from tests.support.processes import forking
 from tools.crashes.stories import scratch
 from tools.product.items import running as items

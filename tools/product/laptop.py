@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry
+from aeorsync.device.folder.ledger.registry import FolderRecord, FolderRegistry
 from tests.support.nodes.processes import NodeProcess
 from tests.support.restricted import child
 from tests.support.restricted.systems import Capability, System, is_marker

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.registry import FolderRecord
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.ledger.registry import FolderRecord
 from aeorsync.runtime import private_marker
 from tests.support.folders.mounted import MountProcess
 from tests.support.loopback.relay import Relay

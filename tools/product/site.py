@@ -15,7 +15,7 @@ import httpx
 
 from aeorsync import AeorError, Client
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
-from aeorsync.storage.data_folder import DataFolder
+from aeorsync.node.storage.data_folder import DataFolder
 from tests.support.api.apps import approve_app
 from tests.support.commands.command_runner import CommandRunner
 from tests.support.commands.machines import accept
@@ -34,8 +34,8 @@ _LIMITS: Final = httpx.Limits(keepalive_expiry=1)
 """A connection is not reused at the moment when the node closes it as idle."""
 _ALWAYS_OVERTAKE: Final = """
 import asyncio
-from aeorsync.cluster.overtaking import pull, start
-from aeorsync.cluster.pull import cycle
+from aeorsync.node.cluster.overtaking import pull, start
+from aeorsync.node.cluster.pull import cycle
 
 async def apply_late(context, entries):
     await asyncio.sleep(0.1 if entries else 0)

@@ -9,7 +9,7 @@ import sys
 import time
 from typing import Any, Final
 
-from aeorsync.folder.model.local import TIMESTAMP_RESOLUTION_NS
+from aeorsync.device.folder.model.local import TIMESTAMP_RESOLUTION_NS
 from tools.folders.trees import Seen, without_times
 from tools.product import syncing
 from tools.product.checks import require_versions

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection
 from enum import Enum
 from typing import Final
 
-from aeorsync.folder.watch.confirmations import POLL_INTERVAL_S
+from aeorsync.device.folder.watch.confirmations import POLL_INTERVAL_S
 from tests.support.restricted.programs import hold_open
 from tools.folders.trees import Seen, original_of
 from tools.product import guard

@@ -19,16 +19,16 @@ from typing import Any, Final
 import httpx
 import msgspec
 
-from aeorsync.api.operations.jobs import make_task_runner, open_task_queue
-from aeorsync.api.web import openapi
-from aeorsync.cluster.member import Member
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import UnavailableError
+from aeorsync.node.api.operations.jobs import make_task_runner, open_task_queue
+from aeorsync.node.api.web import openapi
+from aeorsync.node.cluster.member import Member
+from aeorsync.node.server.endpoints import ENDPOINTS
+from aeorsync.node.storage.commit.writer import Committed
+from aeorsync.node.storage.tree.views import PinnedViews
 from aeorsync.runtime.concurrency.bus import Bus
-from aeorsync.server.endpoints import ENDPOINTS
-from aeorsync.storage.commit.writer import Committed
-from aeorsync.storage.tree.views import PinnedViews
 from tests.api.access_harness import STRANGERS, AccessHarness, Caller, callers
 from tests.support.aeordb.versionless import versionless_peers
 from tests.support.api.access_matrix import OTHER_PROTOCOLS, ROWS, fill

@@ -14,9 +14,15 @@ from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Content, Kind, Version, covers
 from aeorsync.errors import AeorError
-from aeorsync.storage.changes.batch import Batch, DeleteChange, FolderChange, Outcome, PutChange
-from aeorsync.storage.changes.batch import apply_batch as run_bundle
-from aeorsync.storage.changes.operations import (
+from aeorsync.node.storage.changes.batch import (
+    Batch,
+    DeleteChange,
+    FolderChange,
+    Outcome,
+    PutChange,
+)
+from aeorsync.node.storage.changes.batch import apply_batch as run_bundle
+from aeorsync.node.storage.changes.operations import (
     Conditions,
     FileState,
     SymlinkState,
@@ -28,10 +34,15 @@ from aeorsync.storage.changes.operations import (
     rename,
     undelete,
 )
-from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve, undo_resolution
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import NODE_INTENT, Intent
-from aeorsync.storage.commit.resolved_conflicts import find_resolved_conflict
+from aeorsync.node.storage.changes.resolve import (
+    discard_version,
+    keep_both,
+    resolve,
+    undo_resolution,
+)
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.commit.intent import NODE_INTENT, Intent
+from aeorsync.node.storage.commit.resolved_conflicts import find_resolved_conflict
 from tools.simulation.disk import CrashedError
 from tools.simulation.history import Seen, require
 from tools.simulation.nodes import Claims, Node

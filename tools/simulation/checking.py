@@ -5,13 +5,13 @@ from typing import TYPE_CHECKING
 from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import from_key
 from aeorsync.core.versions import Entry, Kind, decode_entry
-from aeorsync.storage.commit.replaced_versions import parse, past_versions
-from aeorsync.storage.tree.snapshot_records import (
+from aeorsync.node.storage.commit.replaced_versions import parse, past_versions
+from aeorsync.node.storage.tree.snapshot_records import (
     REPLACED_PATH,
     Snapshot,
     read_snapshots_and_forks,
 )
-from aeorsync.storage.tree.views import is_system_key
+from aeorsync.node.storage.tree.views import is_system_key
 from tools.simulation.history import BrokenError, require
 from tools.simulation.nodes import Node
 

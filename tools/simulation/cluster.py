@@ -9,23 +9,23 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, cast
 
-from aeorsync.api.sync import diff
-from aeorsync.cluster.feed import ReaderFilter
-from aeorsync.cluster.members.tombstones import TombstoneCollector
-from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
-from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
-from aeorsync.cluster.pull.plan import make_plan
 from aeorsync.core.globs import Filter
 from aeorsync.core.merge import join, visible_versions
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.core.versions import Dot, Entry, Version, covers, decode_entry
+from aeorsync.node.api.sync import diff
+from aeorsync.node.cluster.feed import ReaderFilter
+from aeorsync.node.cluster.members.tombstones import TombstoneCollector
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
+from aeorsync.node.cluster.pull.cycle import PeerContext, run_cycle
+from aeorsync.node.cluster.pull.plan import make_plan
+from aeorsync.node.storage.changes.operations import delete
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.records.members import ACKS, MEMBERS, Members
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.tree.views import is_system_key
 from aeorsync.remote.peer import ChunkReceiver, DiffPage, PeerClient
-from aeorsync.storage.changes.operations import delete
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.records.members import ACKS, MEMBERS, Members
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.brief import ROOT_PREFIX_DIGITS, StateDigest
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.deltas import DeltaBases

@@ -13,8 +13,8 @@ from typing import Any
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Version, covers
 from aeorsync.errors import AeorError
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.commit.intent import Intent
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.commit.intent import Intent
 from tools.simulation.acts import acknowledged, commit, step, store
 from tools.simulation.disk import CrashedError
 from tools.simulation.history import BrokenError, require

@@ -18,13 +18,13 @@ from dataclasses import dataclass
 from random import Random
 from typing import Final
 
-from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import parse
 from aeorsync.core.replication.topology import Topology
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.random_ids import new_node_id
-from aeorsync.storage.records.node_metadata import NodeMetadataStore
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.random_ids import new_node_id
+from aeorsync.node.storage.records.node_metadata import NodeMetadataStore
 from tests.support.timing.virtual_loop import Loop
 from tools.simulation.acts import commit
 from tools.simulation.checking import check

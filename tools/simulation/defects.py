@@ -12,29 +12,29 @@ from dataclasses import replace
 from typing import Any
 from unittest.mock import patch
 
-from aeorsync.cluster.acknowledgements.voters import PeerPosition
-from aeorsync.cluster.connections.peer_connection import PeerConnection
-from aeorsync.cluster.members import tombstones
-from aeorsync.cluster.overtaking import grants
-from aeorsync.cluster.overtaking.groups import Change
-from aeorsync.cluster.overtaking.waiting import WaitingChanges
-from aeorsync.cluster.placement.confirmations import StorageConfirmations
-from aeorsync.cluster.placement.departure import FileHandover
-from aeorsync.cluster.pull import cycle as cycles
-from aeorsync.cluster.rotation import cleanup
-from aeorsync.cluster.safety.inventory import Inventory
-from aeorsync.cluster.safety.table import ReportTable
 from aeorsync.core import hlc, merge
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Entry, Vector, Version, decode_entry
-from aeorsync.storage.changes import operations
-from aeorsync.storage.changes.conflict_deletes import clashing_files
-from aeorsync.storage.commit import draft, sweep_guard, tree_retention, writer
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import PathState
-from aeorsync.storage.maintenance import thinning
-from aeorsync.storage.snapshots import forks
-from aeorsync.storage.store.base import EVICTION_PERMIT
+from aeorsync.node.cluster.acknowledgements.voters import PeerPosition
+from aeorsync.node.cluster.connections.peer_connection import PeerConnection
+from aeorsync.node.cluster.members import tombstones
+from aeorsync.node.cluster.overtaking import grants
+from aeorsync.node.cluster.overtaking.groups import Change
+from aeorsync.node.cluster.overtaking.waiting import WaitingChanges
+from aeorsync.node.cluster.placement.confirmations import StorageConfirmations
+from aeorsync.node.cluster.placement.departure import FileHandover
+from aeorsync.node.cluster.pull import cycle as cycles
+from aeorsync.node.cluster.rotation import cleanup
+from aeorsync.node.cluster.safety.inventory import Inventory
+from aeorsync.node.cluster.safety.table import ReportTable
+from aeorsync.node.storage.changes import operations
+from aeorsync.node.storage.changes.conflict_deletes import clashing_files
+from aeorsync.node.storage.commit import draft, sweep_guard, tree_retention, writer
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.commit.path_state import PathState
+from aeorsync.node.storage.maintenance import thinning
+from aeorsync.node.storage.snapshots import forks
+from aeorsync.node.storage.store.base import EVICTION_PERMIT
 from tools.simulation.small import _founded
 
 Defect = Callable[[], AbstractContextManager[Any]]
@@ -154,7 +154,7 @@ DEFECTS: dict[str, Defect] = {
         sweep_guard.SweepGuard, "check_chunks_stored", lambda *_: None
     ),
     "believes cursors of another epoch": lambda: patch(
-        "aeorsync.storage.repository.Repository.has_issued_seq", lambda _, __, ___: True
+        "aeorsync.node.storage.repository.Repository.has_issued_seq", lambda _, __, ___: True
     ),
     "promotes a fork over what came since": _patched(forks, "_promote_path", lambda *_: False),
     "keeps what a failed operation did": _patched(Draft, "undo_operation", Draft.keep_operation),

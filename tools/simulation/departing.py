@@ -3,12 +3,12 @@
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
-from aeorsync.cluster.acknowledgements.voters import Voters
-from aeorsync.cluster.peers.scope import UNRESTRICTED_WRITE_RIGHTS
-from aeorsync.cluster.placement.departure import Departure
-from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.errors import AeorError, QuorumError
-from aeorsync.storage.tree.views import is_system_key
+from aeorsync.node.cluster.acknowledgements.voters import Voters
+from aeorsync.node.cluster.peers.scope import UNRESTRICTED_WRITE_RIGHTS
+from aeorsync.node.cluster.placement.departure import Departure
+from aeorsync.node.cluster.snapshot_trees import SnapshotTreeFetcher
+from aeorsync.node.storage.tree.views import is_system_key
 from tools.simulation.acts import step
 from tools.simulation.history import require
 from tools.simulation.small import Step, StepRun

@@ -8,9 +8,9 @@ but before it returns. After the crash, every operation and commit raises `Crash
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, Self
 
+from aeorsync.node.storage.store.base import Change, Commit, Head, StoredChunk
+from aeorsync.node.storage.store.disk_space import StorageSpace
 from aeorsync.runtime.clock import WallClock
-from aeorsync.storage.store.base import Change, Commit, Head, StoredChunk
-from aeorsync.storage.store.disk_space import StorageSpace
 from tests.support.storage.memory_store import MemoryStore
 
 _DICTS = ("_chunks", "_touched", "_nodes", "_node_seqs", "_roots")

@@ -18,7 +18,7 @@ from hashlib import blake2b
 from aeorsync.core.hlc import is_too_far_ahead, make_stamp
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.versions import Dot, Entry, Kind, Version, covers
-from aeorsync.storage.tree.views import is_system_key
+from aeorsync.node.storage.tree.views import is_system_key
 
 Seen = frozenset[Dot]
 

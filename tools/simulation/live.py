@@ -8,29 +8,29 @@ from typing import Any
 
 from blake3 import blake3
 
-from aeorsync.api.app import App
-from aeorsync.api.cluster.node_reports import report_to_peers
-from aeorsync.api.state.files import FileServices
-from aeorsync.api.state.node import Node as Answering
-from aeorsync.api.web.startup_gate import StartupGate
-from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.records import PeerConnectionDefaults
-from aeorsync.cluster.peers.sync_stats import SyncStats
-from aeorsync.cluster.rotation.follower import RotationFollower
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.tokens import ROOT, SigningKey
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import AeorError
+from aeorsync.node.api.app import App
+from aeorsync.node.api.cluster.node_reports import report_to_peers
+from aeorsync.node.api.state.files import FileServices
+from aeorsync.node.api.state.node import Node as Answering
+from aeorsync.node.api.web.startup_gate import StartupGate
+from aeorsync.node.cluster.member import Member
+from aeorsync.node.cluster.peers.records import PeerConnectionDefaults
+from aeorsync.node.cluster.peers.sync_stats import SyncStats
+from aeorsync.node.cluster.rotation.follower import RotationFollower
+from aeorsync.node.server.endpoints import ENDPOINTS
+from aeorsync.node.storage.access.accounts import Accounts
+from aeorsync.node.storage.commit.writer import Committed
+from aeorsync.node.storage.records.node_metadata import NodeMetadata
+from aeorsync.node.storage.tree.views import PinnedViews
 from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency.bus import Bus
-from aeorsync.server.endpoints import ENDPOINTS
-from aeorsync.storage.access.accounts import Accounts
-from aeorsync.storage.commit.writer import Committed
-from aeorsync.storage.records.node_metadata import NodeMetadata
-from aeorsync.storage.tree.views import PinnedViews
 from tests.support.aeordb.versionless import versionless_peers
 from tools.simulation.net import HERE, Network, Place, Way
 from tools.simulation.nodes import Node

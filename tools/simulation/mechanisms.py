@@ -10,15 +10,15 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 from unittest.mock import patch
 
-from aeorsync.cluster import feed
-from aeorsync.cluster.acknowledgements.voters import PeerPosition
-from aeorsync.cluster.connections.cycle_reporter import CycleReporter
-from aeorsync.cluster.connections.peer_trees import PeerTrees
-from aeorsync.cluster.overtaking import offers, pull
-from aeorsync.cluster.overtaking.waiting import Selection, WaitingChanges
-from aeorsync.cluster.pull.downloads import Downloads
-from aeorsync.cluster.pull.relays import RelayedTransfer
-from aeorsync.cluster.pull.sources import Claim
+from aeorsync.node.cluster import feed
+from aeorsync.node.cluster.acknowledgements.voters import PeerPosition
+from aeorsync.node.cluster.connections.cycle_reporter import CycleReporter
+from aeorsync.node.cluster.connections.peer_trees import PeerTrees
+from aeorsync.node.cluster.overtaking import offers, pull
+from aeorsync.node.cluster.overtaking.waiting import Selection, WaitingChanges
+from aeorsync.node.cluster.pull.downloads import Downloads
+from aeorsync.node.cluster.pull.relays import RelayedTransfer
+from aeorsync.node.cluster.pull.sources import Claim
 from tools.simulation.live import here
 
 

@@ -4,22 +4,22 @@ from collections.abc import Callable, Collection
 from copy import copy
 from dataclasses import dataclass, field
 
-from aeorsync.cluster.members.tombstones import TombstoneCollector
-from aeorsync.cluster.push_receiver import PushReceiver
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import to_key
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import EMPTY_ROOT, Reader
 from aeorsync.core.versions import Entry, Version, covers, decode_entry
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.resolved_conflicts import former_dots
-from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.records.members import MEMBERS, Members
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import Commit, Head
-from aeorsync.storage.store.startup_checks import NON_VOTING_REASON
-from aeorsync.storage.tree.views import is_within
+from aeorsync.node.cluster.members.tombstones import TombstoneCollector
+from aeorsync.node.cluster.push_receiver import PushReceiver
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.commit.resolved_conflicts import former_dots
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.records.members import MEMBERS, Members
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import Commit, Head
+from aeorsync.node.storage.store.startup_checks import NON_VOTING_REASON
+from aeorsync.node.storage.tree.views import is_within
 from tools.simulation.disk import Disk
 from tools.simulation.history import BrokenError, History, Past, Seen
 

@@ -11,11 +11,11 @@ from unittest.mock import patch
 
 from msgspec.structs import replace
 
-from aeorsync.api.cluster import cycles
-from aeorsync.cluster.acknowledgements.voters import PeerPositions
-from aeorsync.cluster.overtaking.offers import OvertakingReceiver
-from aeorsync.cluster.overtaking.start import Overtaking
-from aeorsync.cluster.push_receiver import Offer
+from aeorsync.node.api.cluster import cycles
+from aeorsync.node.cluster.acknowledgements.voters import PeerPositions
+from aeorsync.node.cluster.overtaking.offers import OvertakingReceiver
+from aeorsync.node.cluster.overtaking.start import Overtaking
+from aeorsync.node.cluster.push_receiver import Offer
 from aeorsync.wire.peers import CycleReportsReply, SyncAcknowledgement
 from aeorsync.wire.push import OfferReply
 from tools.simulation.history import BrokenError

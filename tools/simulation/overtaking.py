@@ -20,15 +20,15 @@ from typing import Any, Final
 
 import httpx
 
-from aeorsync.cluster.members.version_cleanup import process_purges_periodically
 from aeorsync.core.auth import tokens
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import TreePath, are_nested
 from aeorsync.core.private import layout
+from aeorsync.node.cluster.members.version_cleanup import process_purges_periodically
+from aeorsync.node.storage.maintenance.purging import PurgeWorker
+from aeorsync.node.storage.records.purges import read_purges
+from aeorsync.node.storage.tree.views import is_system_key
 from aeorsync.runtime import blocking
-from aeorsync.storage.maintenance.purging import PurgeWorker
-from aeorsync.storage.records.purges import read_purges
-from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.headers import ACK_TIMEOUT, ACKNOWLEDGED_BY, CONSISTENCY_HEADER
 from tests.support.timing.virtual_loop import Loop
 from tools.simulation.acts import step

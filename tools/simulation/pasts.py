@@ -4,16 +4,16 @@ from typing import Any, cast
 
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import Kind, Version, decode_entry
-from aeorsync.storage.changes.operations import (
+from aeorsync.node.storage.changes.operations import (
     FileState,
     delete,
     put_file,
 )
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.snapshots import snapshots as past
-from aeorsync.storage.snapshots.forks import ForkDraft, ForkView
-from aeorsync.storage.snapshots.restore import restore_tree
-from aeorsync.storage.tree.views import is_system_key
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.snapshots import snapshots as past
+from aeorsync.node.storage.snapshots.forks import ForkDraft, ForkView
+from aeorsync.node.storage.snapshots.restore import restore_tree
+from aeorsync.node.storage.tree.views import is_system_key
 from tools.simulation.acts import commit, step, store
 from tools.simulation.checking import live
 from tools.simulation.history import Seen, require

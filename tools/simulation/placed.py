@@ -19,15 +19,6 @@ from unittest.mock import patch
 
 import msgspec
 
-from aeorsync.cluster.connections.peer_connection import PeerConnection
-from aeorsync.cluster.content_fetcher import ContentFetcher
-from aeorsync.cluster.placement import rebalancer as keeper_module
-from aeorsync.cluster.placement.confirmations import StorageConfirmations
-from aeorsync.cluster.placement.departure import Departure
-from aeorsync.cluster.placement.history_handover import fetch_requested_versions
-from aeorsync.cluster.placement.rebalancer import Rebalancer
-from aeorsync.cluster.push_receiver import PushPolicy
-from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.core.chunks import manifest
 from aeorsync.core.chunks.manifest import ReferenceListBuilder
 from aeorsync.core.hashing import chunk_id, content_hash
@@ -38,24 +29,33 @@ from aeorsync.core.replication.topology import Topology
 from aeorsync.core.tree import merkle
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry, references
 from aeorsync.errors import AeorError, CorruptError, ReadOnlyError, UnavailableError
-from aeorsync.remote.peer import ChunkReceiver, PeerClient
-from aeorsync.runtime.progress import ignore_progress
-from aeorsync.storage.changes.operations import last_deleted_version, undelete
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.content.files import (
+from aeorsync.node.cluster.connections.peer_connection import PeerConnection
+from aeorsync.node.cluster.content_fetcher import ContentFetcher
+from aeorsync.node.cluster.placement import rebalancer as keeper_module
+from aeorsync.node.cluster.placement.confirmations import StorageConfirmations
+from aeorsync.node.cluster.placement.departure import Departure
+from aeorsync.node.cluster.placement.history_handover import fetch_requested_versions
+from aeorsync.node.cluster.placement.rebalancer import Rebalancer
+from aeorsync.node.cluster.push_receiver import PushPolicy
+from aeorsync.node.cluster.snapshot_trees import SnapshotTreeFetcher
+from aeorsync.node.storage.changes.operations import last_deleted_version, undelete
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.content.files import (
     ChunkSource,
     FileReader,
     LostChunkError,
     NonQuarantiningSource,
 )
-from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
-from aeorsync.storage.maintenance.scrub import scrub
-from aeorsync.storage.records.node_metadata import NodeMetadata, NodeMetadataStore
-from aeorsync.storage.records.placement import Placement
-from aeorsync.storage.snapshots.snapshots import retained_trees
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import PLAIN, is_intact
-from aeorsync.storage.tree.views import is_system_key
+from aeorsync.node.storage.maintenance.collector import GRACE_MS, GarbageCollector
+from aeorsync.node.storage.maintenance.scrub import scrub
+from aeorsync.node.storage.records.node_metadata import NodeMetadata, NodeMetadataStore
+from aeorsync.node.storage.records.placement import Placement
+from aeorsync.node.storage.snapshots.snapshots import retained_trees
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.compression import PLAIN, is_intact
+from aeorsync.node.storage.tree.views import is_system_key
+from aeorsync.remote.peer import ChunkReceiver, PeerClient
+from aeorsync.runtime.progress import ignore_progress
 from aeorsync.wire.deltas import DeltaBases
 from aeorsync.wire.holdings import HoldingReply, HoldingRequest
 from tests.support.timing.virtual_loop import Loop

@@ -14,9 +14,9 @@ from uuid import UUID
 
 from aeorsync.core.auth.access import Access
 from aeorsync.core.paths import TreePath, from_key
-from aeorsync.storage.access.accounts import Accounts
-from aeorsync.storage.snapshots.history import history
-from aeorsync.storage.tree.views import is_system_key
+from aeorsync.node.storage.access.accounts import Accounts
+from aeorsync.node.storage.snapshots.history import history
+from aeorsync.node.storage.tree.views import is_system_key
 from tools.simulation.nodes import Node
 
 

@@ -10,8 +10,8 @@ from unittest.mock import patch
 from aeorsync.core.hlc import is_too_far_ahead
 from aeorsync.core.merge import is_same_state
 from aeorsync.core.versions import Version
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.maintenance import future_versions
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.maintenance import future_versions
 from tools.simulation.history import BrokenError, History
 
 

@@ -23,17 +23,17 @@ from msgspec.structs import replace
 
 from aeorsync.cli.admin.lost_nodes import choose_nodes
 from aeorsync.cli.admin.rotate_key import _make_rotation
-from aeorsync.cluster.rotation.completion import complete_rotation
-from aeorsync.cluster.rotation.follower import RotationFollower, follow_missed_rotations
 from aeorsync.core.auth.rotation import Notice, Rotation, public_node_key, sign_node_key
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.paths import parse, to_key
 from aeorsync.errors import AeorError
+from aeorsync.node.cluster.rotation.completion import complete_rotation
+from aeorsync.node.cluster.rotation.follower import RotationFollower, follow_missed_rotations
+from aeorsync.node.storage.access.accounts import Accounts, new_root_key
+from aeorsync.node.storage.data_folder import DataFolder
+from aeorsync.node.storage.rotation_files import RotationFiles
+from aeorsync.node.storage.signing_key import load_or_create_key
 from aeorsync.runtime import blocking
-from aeorsync.storage.access.accounts import Accounts, new_root_key
-from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.rotation_files import RotationFiles
-from aeorsync.storage.signing_key import load_or_create_key
 from tests.support.timing.virtual_loop import Loop
 from tools.simulation.acts import ACTS, step
 from tools.simulation.history import BrokenError, require

@@ -18,7 +18,7 @@ from unittest.mock import patch
 
 import msgspec
 
-from aeorsync.cluster import feed
+from aeorsync.node.cluster import feed
 from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency import threads
 from tests.support.timing.crews import DelayedCrew

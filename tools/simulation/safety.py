@@ -15,16 +15,16 @@ from collections.abc import Callable
 from random import Random
 from typing import Any, Final, NamedTuple
 
-from aeorsync.api.cluster import safety
-from aeorsync.api.operations.jobs import GcArgs, collect_garbage
 from aeorsync.core.merge import join
 from aeorsync.core.paths import from_key, parse
 from aeorsync.core.replication.topology import Topology
 from aeorsync.core.versions import Content, Entry
 from aeorsync.errors import CorruptError
+from aeorsync.node.api.cluster import safety
+from aeorsync.node.api.operations.jobs import GcArgs, collect_garbage
+from aeorsync.node.storage.content.files import FileReader, NonQuarantiningSource
+from aeorsync.node.storage.tree.views import is_system_key
 from aeorsync.runtime import blocking
-from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
-from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.peers import PeerSettings
 from aeorsync.wire.safety import SafetyReply
 from tests.support.timing.virtual_loop import Loop

@@ -15,13 +15,13 @@ from typing import Any, Final, cast
 
 import msgspec
 
-from aeorsync.cluster.connections.loops import repair_or_relist
-from aeorsync.cluster.peers.records import PeerConnectionRecord
-from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
-from aeorsync.cluster.push import run_push
-from aeorsync.cluster.push_receiver import PushPolicy
 from aeorsync.core.versions import Content, Vector, Version
 from aeorsync.errors import AeorError
+from aeorsync.node.cluster.connections.loops import repair_or_relist
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord
+from aeorsync.node.cluster.pull.cycle import PeerContext, run_cycle
+from aeorsync.node.cluster.push import run_push
+from aeorsync.node.cluster.push_receiver import PushPolicy
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency import threads

@@ -7,8 +7,8 @@ consists of the number of disk operations that succeed, and whether the last ope
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from aeorsync.storage.maintenance.collector import GRACE_MS
-from aeorsync.storage.maintenance.thinning import remove_surplus_versions
+from aeorsync.node.storage.maintenance.collector import GRACE_MS
+from aeorsync.node.storage.maintenance.thinning import remove_surplus_versions
 from tools.simulation.acts import ACTS, step
 from tools.simulation.nodes import Filters, Node
 from tools.simulation.pasts import PASTS

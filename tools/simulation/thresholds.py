@@ -9,12 +9,12 @@ from random import Random
 from typing import Final
 from unittest.mock import patch
 
-from aeorsync.api.cluster import peer_events
-from aeorsync.api.sync import chunks
-from aeorsync.cluster import feed, push_claims
-from aeorsync.cluster.connections import peer_trees, recent_trees, turns
-from aeorsync.cluster.overtaking import start, waiting
-from aeorsync.cluster.pull import downloads, referrals, relays, sources, transfer
+from aeorsync.node.api.cluster import peer_events
+from aeorsync.node.api.sync import chunks
+from aeorsync.node.cluster import feed, push_claims
+from aeorsync.node.cluster.connections import peer_trees, recent_trees, turns
+from aeorsync.node.cluster.overtaking import start, waiting
+from aeorsync.node.cluster.pull import downloads, referrals, relays, sources, transfer
 from aeorsync.remote import peer
 from aeorsync.wire.limits import KIB, MIB
 

@@ -17,12 +17,12 @@ from typing import Any, Final
 import msgspec
 from anyio._backends._asyncio import _task_states
 
-from aeorsync.cluster.member import Member
 from aeorsync.core.paths import parse
 from aeorsync.core.replication.peer_state import ConnectionState
 from aeorsync.core.replication.topology import Topology
 from aeorsync.core.versions import Version
 from aeorsync.errors import AeorError
+from aeorsync.node.cluster.member import Member
 from aeorsync.runtime import blocking
 from aeorsync.wire.headers import COMPARE_ONLY_HEADER
 from aeorsync.wire.peers import PeerSettings

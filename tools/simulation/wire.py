@@ -14,18 +14,18 @@ from typing import Literal
 
 import msgspec
 
-from aeorsync.api.sync import diff
-from aeorsync.cluster.feed import ReaderFilter
-from aeorsync.cluster.peers.scope import PeerScope
-from aeorsync.cluster.push_receiver import PushPolicy, PushReceiver, read_offer
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer
 from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.errors import NotFoundError, UnavailableError
+from aeorsync.node.api.sync import diff
+from aeorsync.node.cluster.feed import ReaderFilter
+from aeorsync.node.cluster.peers.scope import PeerScope
+from aeorsync.node.cluster.push_receiver import PushPolicy, PushReceiver, read_offer
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.transfer.deltas import DeltaEncoder
 from aeorsync.remote.peer import ChunkReceiver, DiffPage, TreeNodesResponse, read_tree_nodes
 from aeorsync.runtime.concurrency.throttle import Throttle
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.transfer.deltas import DeltaEncoder
 from aeorsync.wire.brief import ROOT_PREFIX_DIGITS, StateDigest
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.deltas import Delta, DeltaBases

@@ -22,14 +22,14 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.runtime.system import files
-from aeorsync.runtime.system.linux import mounts
+from aeorsync.system import files
+from aeorsync.system.linux import mounts
 from tests.support.disks.mounts import run
 
 _MARKS: Final = "user."
 """What extended attributes begin with that programs give."""
 _SECOND_NS: Final = 1_000_000_000
-_CLIENT: Final = ("aeorsync.folder.", "aeorsync.runtime.system.posix.files")
+_CLIENT: Final = ("aeorsync.device.folder.", "aeorsync.system.posix.files")
 _NAMED: Final = ("access", "mkdir", "open", "readlink", "rmdir", "stat", "unlink", "utime")
 """Calls that take a name and the folder that it is in."""
 
@@ -41,7 +41,7 @@ Disturbance = Callable[[Path], Any]
 def _seen_by_client(calls: Mapping[str, Callable[..., Any]]) -> Iterator[None]:
     """Let the modules of the folder client have other calls of `os`."""
     other = SimpleNamespace(**{**vars(os), **calls})
-    import_module("aeorsync.folder.stages.execute")  # the client would load it too late
+    import_module("aeorsync.device.folder.stages.execute")  # the client would load it too late
     modules = [one for name, one in sys.modules.items() if name.startswith(_CLIENT)]
     changed = [one for one in modules if vars(one).get("os") is os]
     for one in changed:

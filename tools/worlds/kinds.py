@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from aeorsync.storage.data_folder import DataFolder
+from aeorsync.node.storage.data_folder import DataFolder
 from tests.support.folders.synced_folders import tree
 from tests.support.processes.locales import locale
 from tests.support.storage.repositories import open_repository

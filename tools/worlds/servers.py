@@ -15,16 +15,16 @@ from typing import Any, Final, Self
 import uvicorn
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.cluster.peers.scope import WriteRights
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.tokens import SYNC_SCOPE, SigningKey
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import Kind, Version, decode_entry
 from aeorsync.core.write_permissions import EVERYTHING
+from aeorsync.node.cluster.peers.scope import WriteRights
+from aeorsync.node.storage.repository import Repository
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.peer import PeerClient
-from aeorsync.storage.repository import Repository
 from tests.support.nodes.hosts import HookedTransport, Host
 from tests.support.timing.clock import FastForwardClock
 from tools.histories.histories import Link

@@ -57,7 +57,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.api.accounts.replies import KeyItem, KeyMade, KeyRevoked, KeyUpdated
+    from aeorsync.node.api.accounts.replies import KeyItem, KeyMade, KeyRevoked, KeyUpdated
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.suspensions import ResumeReply
 

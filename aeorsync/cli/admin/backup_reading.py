@@ -14,12 +14,12 @@ from aeorsync.cli.printing import print_warning
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
+from aeorsync.node.server.backup_api import serve_backup
+from aeorsync.node.storage.backup.inspection import OpenedBackup, inspect_backup
+from aeorsync.node.storage.maintenance.verify import describe_range
 from aeorsync.remote.backup_transport import NO_CONTENT
 from aeorsync.runtime import log
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.server.backup_api import serve_backup
-from aeorsync.storage.backup.inspection import OpenedBackup, inspect_backup
-from aeorsync.storage.maintenance.verify import describe_range
 
 _ADDRESS: Final = "http://localhost:0"  # no server has it
 

@@ -10,13 +10,12 @@ from aeorsync.cli.admin.maintenance_work import find_data_folder, show_progress
 from aeorsync.cli.output.text import print_json
 from aeorsync.cli.printing import print_text, print_warning
 from aeorsync.cli.start import warn_if_in_synced_folder
-from aeorsync.cluster.peers.records import load_connections
 from aeorsync.config.settings import Exit
 from aeorsync.errors import CorruptError, StartupError
-from aeorsync.runtime.command_lines import command_line
-from aeorsync.storage.backup.activation import startable_database
-from aeorsync.storage.backup.copying import copy_folder
-from aeorsync.storage.backup.destination import (
+from aeorsync.node.cluster.peers.records import load_connections
+from aeorsync.node.storage.backup.activation import startable_database
+from aeorsync.node.storage.backup.copying import copy_folder
+from aeorsync.node.storage.backup.destination import (
     Origin,
     explain_errors,
     is_backup,
@@ -24,16 +23,17 @@ from aeorsync.storage.backup.destination import (
     name_damaged_database,
     refusal,
 )
-from aeorsync.storage.backup.disks import find_disk_risk
-from aeorsync.storage.backup.inspection import read_origin
-from aeorsync.storage.backup.reader import FolderReader
-from aeorsync.storage.backup.state import (
+from aeorsync.node.storage.backup.disks import find_disk_risk
+from aeorsync.node.storage.backup.inspection import read_origin
+from aeorsync.node.storage.backup.reader import FolderReader
+from aeorsync.node.storage.backup.state import (
     STATE_FILE,
     BackupState,
     describe_lacking,
     read_state,
     write_state,
 )
+from aeorsync.runtime.command_lines import command_line
 
 
 class _Choices(NamedTuple):

@@ -25,7 +25,7 @@ from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import AeorError, StartupError
 
 if TYPE_CHECKING:
-    from aeorsync.api.cluster.certificates import CertificatesReply
+    from aeorsync.node.api.cluster.certificates import CertificatesReply
     from aeorsync.remote.admin import JsonOf
 
 EPILOG: Final = """\

@@ -17,7 +17,7 @@ from aeorsync.core.addresses import is_loopback_url
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.api.console.sign_in_links import SignInLink
+    from aeorsync.node.api.console.sign_in_links import SignInLink
     from aeorsync.remote.admin import JsonOf
 
 EPILOG: Final = """\

@@ -103,8 +103,8 @@ def export_key(
     """
     # Imported here: help and usage errors do not need it.
     from aeorsync.cli.admin.key_file import export_key_file  # noqa: PLC0415
+    from aeorsync.node.storage.data_folder import DataFolder  # noqa: PLC0415
     from aeorsync.runtime.durable import write_atomically  # noqa: PLC0415
-    from aeorsync.storage.data_folder import DataFolder  # noqa: PLC0415
 
     data = data or _find_own_data()
     folder = DataFolder(data)
@@ -197,14 +197,14 @@ def leave(
     this node's changes to them before shutting it down, use aeorsync cluster leave instead.
     """
     # Imported here: help and usage errors do not need it.
-    from aeorsync.cluster.members.join import count_cluster_contents  # noqa: PLC0415
-    from aeorsync.cluster.members.leave import (  # noqa: PLC0415
+    from aeorsync.node.cluster.members.join import count_cluster_contents  # noqa: PLC0415
+    from aeorsync.node.cluster.members.leave import (  # noqa: PLC0415
         describe_orphans,
         find_orphans,
         make_standalone,
     )
-    from aeorsync.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
-    from aeorsync.storage.random_ids import new_node_id  # noqa: PLC0415
+    from aeorsync.node.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
+    from aeorsync.node.storage.random_ids import new_node_id  # noqa: PLC0415
 
     folder = DataFolder(data)
     folder.check_initialized()
@@ -257,10 +257,10 @@ def emergency_reset(
     """
     # Imported here: help and usage errors do not need it.
     from aeorsync.cli.admin.lost_nodes import replace_root_key_file  # noqa: PLC0415
+    from aeorsync.node.storage.access.accounts import Accounts  # noqa: PLC0415
+    from aeorsync.node.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
+    from aeorsync.node.storage.random_ids import new_node_id  # noqa: PLC0415
     from aeorsync.runtime.clock import SystemClock  # noqa: PLC0415
-    from aeorsync.storage.access.accounts import Accounts  # noqa: PLC0415
-    from aeorsync.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
-    from aeorsync.storage.random_ids import new_node_id  # noqa: PLC0415
 
     folder = DataFolder(data)
     folder.check_initialized()

@@ -17,8 +17,8 @@ from aeorsync.core.auth.rotation import Cleanup
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.text import decode_text
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
-from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.rotation_files import RotationFiles
+from aeorsync.node.storage.data_folder import DataFolder
+from aeorsync.node.storage.rotation_files import RotationFiles
 from aeorsync.wire.limits import MIB
 
 _MAX_BYTES: Final = MIB

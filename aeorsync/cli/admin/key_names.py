@@ -13,7 +13,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.api.accounts.replies import KeyItem, KeysReply
+    from aeorsync.node.api.accounts.replies import KeyItem, KeysReply
     from aeorsync.remote.admin import JsonOf
 
 _MIN_ID_PREFIX: Final = 8

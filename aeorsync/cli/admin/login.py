@@ -45,7 +45,7 @@ from aeorsync.core.text import decode_text
 from aeorsync.errors import NotFoundError, StartupError, UnauthorizedError
 from aeorsync.runtime import state_files
 from aeorsync.runtime.state_files import StateFileError
-from aeorsync.runtime.system import user
+from aeorsync.system import user
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
@@ -180,7 +180,7 @@ def _renew_server_login(login: Profile, *, as_json: bool) -> None:
     """Give the login of this machine's server a new root key, made from its data folder."""
     # Imported here: they load the stores.
     from aeorsync.cli.devices.server_login import sign_in_on_server  # noqa: PLC0415
-    from aeorsync.storage.data_folder import DataFolder  # noqa: PLC0415
+    from aeorsync.node.storage.data_folder import DataFolder  # noqa: PLC0415
 
     folder = DataFolder(app_directory("XDG_DATA_HOME"))
     sign_in_on_server(login.url, folder, name=login.name)
@@ -289,7 +289,7 @@ def _verify_login(node: TargetNode) -> str:
 def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> None:
     """Remove a stored login. The key stays valid (see aeorsync keys)."""
     from aeorsync.cli.devices.redeemed_code import forget_redeemed_code  # noqa: PLC0415
-    from aeorsync.service import attention  # noqa: PLC0415  # loads the registry
+    from aeorsync.device.service import attention  # noqa: PLC0415  # loads the registry
 
     forget_redeemed_code()
     name, profiles = _profile_name(profile), Profiles.for_current_user()

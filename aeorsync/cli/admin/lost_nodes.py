@@ -14,7 +14,6 @@ from rich.text import Text
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.printing import print_notice, print_warning
-from aeorsync.cluster.members.leave import MAX_EXAMPLES, describe_orphans, find_orphans
 from aeorsync.config.profiles import Profile, Profiles
 from aeorsync.core.addresses import is_loopback_url
 from aeorsync.core.auth.api_keys import PREFIX
@@ -24,13 +23,14 @@ from aeorsync.core.labels import name_choices
 from aeorsync.core.plurals import format_count, join_first
 from aeorsync.core.times import utc_datetime
 from aeorsync.errors import AeorError
+from aeorsync.node.cluster.members.leave import MAX_EXAMPLES, describe_orphans, find_orphans
+from aeorsync.node.storage.data_folder import DataFolder
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.rotation_files import CleanupResult, KnownMember
 from aeorsync.runtime import presence
 from aeorsync.runtime.durable import write_atomically
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.runtime.system import files
-from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.rotation_files import CleanupResult, KnownMember
+from aeorsync.system import files
 
 
 class NodeChoice(NamedTuple):

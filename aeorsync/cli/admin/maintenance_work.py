@@ -26,29 +26,29 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import SYSTEM
 from aeorsync.core.plurals import format_count
 from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, StartupError
-from aeorsync.runtime import log, presence
-from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.command_lines import command_line
-from aeorsync.runtime.progress import Progress as Tell
-from aeorsync.runtime.redact import escape_unprintable, redact
-from aeorsync.storage.backup.destination import is_backup, refusal, repair_marker
-from aeorsync.storage.backup.inspection import (
+from aeorsync.node.storage.backup.destination import is_backup, refusal, repair_marker
+from aeorsync.node.storage.backup.inspection import (
     OpenedBackup,
     explain_read_errors,
     inspect_backup,
     read_origin,
     reword_for_backup,
 )
-from aeorsync.storage.backup.state import describe_lacking, read_state
-from aeorsync.storage.data_folder import DataFolder, open_repository
-from aeorsync.storage.maintenance.collector import CollectionResult, GarbageCollector
-from aeorsync.storage.maintenance.verify import CURRENT, Finding, VerificationResult
-from aeorsync.storage.maintenance.verify import verify as verify_store
-from aeorsync.storage.random_ids import new_node_id
-from aeorsync.storage.records.members import is_catching_up
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.transfer.exporting import export as export_tree
-from aeorsync.storage.transfer.importing import import_archive
+from aeorsync.node.storage.backup.state import describe_lacking, read_state
+from aeorsync.node.storage.data_folder import DataFolder, open_repository
+from aeorsync.node.storage.maintenance.collector import CollectionResult, GarbageCollector
+from aeorsync.node.storage.maintenance.verify import CURRENT, Finding, VerificationResult
+from aeorsync.node.storage.maintenance.verify import verify as verify_store
+from aeorsync.node.storage.random_ids import new_node_id
+from aeorsync.node.storage.records.members import is_catching_up
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.transfer.exporting import export as export_tree
+from aeorsync.node.storage.transfer.importing import import_archive
+from aeorsync.runtime import log, presence
+from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.command_lines import command_line
+from aeorsync.runtime.progress import Progress as Tell
+from aeorsync.runtime.redact import escape_unprintable, redact
 
 _MAX_SHOWN: Final = 100
 _HASH_PATTERN: Final = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{56}\b")

@@ -14,18 +14,18 @@ from aeorsync.config.settings import Exit, Settings
 from aeorsync.config.values import config_error
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import AeorError, BusyError, StartupError
+from aeorsync.node.server.open_shared import open_shared_store, require_shared_store_support
+from aeorsync.node.storage.access.accounts import new_root_key
+from aeorsync.node.storage.data_folder import DataFolder, Identity, read_identity, write_identity
+from aeorsync.node.storage.random_ids import first_head, new_node_id
+from aeorsync.node.storage.signing_key import is_accepted_key
+from aeorsync.node.storage.store.embedded import EmbeddedStore
+from aeorsync.node.storage.store.lock import FolderLock, LockedError
+from aeorsync.node.storage.store.movable import MOVED_TO, MovableStore
+from aeorsync.node.storage.transfer.moving import StoreMove, require_stopped_source
 from aeorsync.runtime import command_lines, log, presence
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_location import SharedStoreLocation
-from aeorsync.server.open_shared import open_shared_store, require_shared_store_support
-from aeorsync.storage.access.accounts import new_root_key
-from aeorsync.storage.data_folder import DataFolder, Identity, read_identity, write_identity
-from aeorsync.storage.random_ids import first_head, new_node_id
-from aeorsync.storage.signing_key import is_accepted_key
-from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.store.lock import FolderLock, LockedError
-from aeorsync.storage.store.movable import MOVED_TO, MovableStore
-from aeorsync.storage.transfer.moving import StoreMove, require_stopped_source
 
 
 def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:

@@ -12,9 +12,9 @@ from aeorsync.config.values import CommandError
 from aeorsync.errors import AeorError
 
 if TYPE_CHECKING:
-    from aeorsync.api.cluster.members import MembersReply, MemberState
-    from aeorsync.api.cluster.peers import PeersReply
-    from aeorsync.cluster.peers.records import PeerState
+    from aeorsync.node.api.cluster.members import MembersReply, MemberState
+    from aeorsync.node.api.cluster.peers import PeersReply
+    from aeorsync.node.cluster.peers.records import PeerState
     from aeorsync.remote.admin import JsonOf
 
     _Node = JsonOf[PeerState] | JsonOf[MemberState]

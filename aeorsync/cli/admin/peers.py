@@ -31,11 +31,11 @@ from aeorsync.core.plurals import format_count
 from aeorsync.errors import BadRequestError
 
 if TYPE_CHECKING:
-    from aeorsync.api.cluster.absence import AbsenceReply
-    from aeorsync.api.cluster.members import MembersReply
-    from aeorsync.api.cluster.peers import PeersReply, RemovedReply
-    from aeorsync.cluster.on_demand import TriggerReport
-    from aeorsync.cluster.peers.records import PeerState
+    from aeorsync.node.api.cluster.absence import AbsenceReply
+    from aeorsync.node.api.cluster.members import MembersReply
+    from aeorsync.node.api.cluster.peers import PeersReply, RemovedReply
+    from aeorsync.node.cluster.on_demand import TriggerReport
+    from aeorsync.node.cluster.peers.records import PeerState
     from aeorsync.remote.admin import JsonOf
 
 EPILOG: Final = """\

@@ -19,8 +19,8 @@ from aeorsync.cli.suggested_commands import node_command
 from aeorsync.core.plurals import format_count
 
 if TYPE_CHECKING:
-    from aeorsync.api.cluster.diverged import DivergedPath, DivergedReply
-    from aeorsync.api.cluster.policies import PoliciesReply, PolicyRemoved, PolicyState
+    from aeorsync.node.api.cluster.diverged import DivergedPath, DivergedReply
+    from aeorsync.node.api.cluster.policies import PoliciesReply, PolicyRemoved, PolicyState
     from aeorsync.remote.admin import JsonOf
 
 EPILOG: Final = """\

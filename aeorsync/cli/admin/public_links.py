@@ -39,8 +39,8 @@ from aeorsync.core.plurals import format_count
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.api.accounts.public_links import PublicLinkMade
-    from aeorsync.api.accounts.replies import KeyItem
+    from aeorsync.node.api.accounts.public_links import PublicLinkMade
+    from aeorsync.node.api.accounts.replies import KeyItem
     from aeorsync.remote.admin import JsonOf
 
 EPILOG: Final = """\

@@ -36,14 +36,9 @@ from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.errors import CorruptError, DiskFullError, StartupError
-from aeorsync.runtime import log, presence
-from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.command_lines import command_line
-from aeorsync.runtime.durable import make_folders, sync_folder, write_atomically
-from aeorsync.runtime.system import user
-from aeorsync.storage import rotation_files
-from aeorsync.storage.access.accounts import Accounts, new_root_key
-from aeorsync.storage.backup.activation import (
+from aeorsync.node.storage import rotation_files
+from aeorsync.node.storage.access.accounts import Accounts, new_root_key
+from aeorsync.node.storage.backup.activation import (
     SERVICE_URL,
     activate,
     forget_losses,
@@ -52,20 +47,25 @@ from aeorsync.storage.backup.activation import (
     retire,
     startable_database,
 )
-from aeorsync.storage.backup.copying import copy_folder
-from aeorsync.storage.backup.database_copies import remove_database
-from aeorsync.storage.backup.destination import Origin, explain_errors, is_backup, refusal
-from aeorsync.storage.backup.disks import DiskRisk, find_disk_risk
-from aeorsync.storage.backup.inspection import OpenedBackup, inspect_backup, reword_for_backup
-from aeorsync.storage.backup.peer_states import PEER_STATES
-from aeorsync.storage.backup.state import STATE_FILE, describe_lacking, read_state
-from aeorsync.storage.data_folder import DataFolder, open_repository
-from aeorsync.storage.maintenance.verify import CURRENT, VerificationResult, verify
-from aeorsync.storage.random_ids import new_node_id
-from aeorsync.storage.records.members import Members
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import LOST_CHUNKS
-from aeorsync.storage.store.lock import FolderLock, LockedError
+from aeorsync.node.storage.backup.copying import copy_folder
+from aeorsync.node.storage.backup.database_copies import remove_database
+from aeorsync.node.storage.backup.destination import Origin, explain_errors, is_backup, refusal
+from aeorsync.node.storage.backup.disks import DiskRisk, find_disk_risk
+from aeorsync.node.storage.backup.inspection import OpenedBackup, inspect_backup, reword_for_backup
+from aeorsync.node.storage.backup.peer_states import PEER_STATES
+from aeorsync.node.storage.backup.state import STATE_FILE, describe_lacking, read_state
+from aeorsync.node.storage.data_folder import DataFolder, open_repository
+from aeorsync.node.storage.maintenance.verify import CURRENT, VerificationResult, verify
+from aeorsync.node.storage.random_ids import new_node_id
+from aeorsync.node.storage.records.members import Members
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import LOST_CHUNKS
+from aeorsync.node.storage.store.lock import FolderLock, LockedError
+from aeorsync.runtime import log, presence
+from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.command_lines import command_line
+from aeorsync.runtime.durable import make_folders, sync_folder, write_atomically
+from aeorsync.system import user
 
 _MAX_LISTED: Final = 100
 

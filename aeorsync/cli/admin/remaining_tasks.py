@@ -8,15 +8,15 @@ from typing import Final
 
 from rich.text import Text
 
+from aeorsync.node.storage.access.accounts import Accounts
+from aeorsync.node.storage.data_folder import DataFolder
+from aeorsync.node.storage.records.added_addresses import AddedAddresses
+from aeorsync.node.storage.records.node_metadata import NodeMetadataStore
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.rotation_files import CleanupResult
 from aeorsync.runtime import presence
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.storage.access.accounts import Accounts
-from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.records.added_addresses import AddedAddresses
-from aeorsync.storage.records.node_metadata import NodeMetadataStore
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.rotation_files import CleanupResult
 
 UNNAMED_DEVICE_TASK: Final = (
     "If a lost machine also synced folders, revoke it as a device: see aeorsync devices list"

@@ -14,31 +14,29 @@ from aeorsync.cli.commands import UsageError
 from aeorsync.cli.node_requests import print_response
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.printing import print_escaped_warning, print_warning
-from aeorsync.cluster.members.join import count_cluster_contents
-from aeorsync.cluster.rotation.cleanup import apply_cleanup
-from aeorsync.cluster.rotation.completion import prepare_for_devices, record_cleanup
-from aeorsync.cluster.rotation.pins import list_other_members
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.config.values import CommandError
 from aeorsync.core.auth.rotation import Cleanup
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError, UnavailableError
-from aeorsync.runtime import log
-from aeorsync.runtime.clock import SystemClock
-from aeorsync.server.open_shared import open_shared_store
-from aeorsync.storage.access.accounts import new_root_key
-from aeorsync.storage.data_folder import (
+from aeorsync.node.cluster.members.join import count_cluster_contents
+from aeorsync.node.cluster.rotation.cleanup import apply_cleanup
+from aeorsync.node.cluster.rotation.completion import prepare_for_devices, record_cleanup
+from aeorsync.node.cluster.rotation.pins import list_other_members
+from aeorsync.node.server.open_shared import open_shared_store
+from aeorsync.node.storage.access.accounts import new_root_key
+from aeorsync.node.storage.data_folder import (
     DataFolder,
     Identity,
     open_repository,
     read_identity,
     replace_identity,
 )
-from aeorsync.storage.random_ids import new_node_id
-from aeorsync.storage.records.node_metadata import NodeMetadataStore
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.rotation_files import CleanupResult, RotationFiles
-from aeorsync.storage.signing_key import (
+from aeorsync.node.storage.random_ids import new_node_id
+from aeorsync.node.storage.records.node_metadata import NodeMetadataStore
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.rotation_files import CleanupResult, RotationFiles
+from aeorsync.node.storage.signing_key import (
     approve_key,
     bind_key,
     is_accepted_key,
@@ -46,7 +44,9 @@ from aeorsync.storage.signing_key import (
     prevent_rejoin,
     replace_folder_key,
 )
-from aeorsync.storage.store.lock import FolderLock
+from aeorsync.node.storage.store.lock import FolderLock
+from aeorsync.runtime import log
+from aeorsync.runtime.clock import SystemClock
 
 _UNREVOKED_WARNING: Final = (
     "All root keys and public links still work. If a node or a backup was lost, run this command "

@@ -18,8 +18,6 @@ from aeorsync.cli.node_requests import print_response
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.printing import print_escaped_warning, print_notice
-from aeorsync.cluster.rotation.completion import complete_rotation
-from aeorsync.cluster.rotation.pins import observe_members, record_node_key_change
 from aeorsync.config.values import CommandError, Exit
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.rotation import (
@@ -32,18 +30,20 @@ from aeorsync.core.auth.rotation import (
 )
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import AeorError, StartupError, UnavailableError
+from aeorsync.node.cluster.rotation.completion import complete_rotation
+from aeorsync.node.cluster.rotation.pins import observe_members, record_node_key_change
+from aeorsync.node.storage.access.accounts import new_root_key
+from aeorsync.node.storage.backup.inspection import inspect_running_node
+from aeorsync.node.storage.data_folder import DataFolder, open_repository
+from aeorsync.node.storage.random_ids import new_node_id
+from aeorsync.node.storage.records.node_metadata import NodeMetadataStore
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.rotation_files import KnownNodes, RotationFiles
+from aeorsync.node.storage.signing_key import is_last_key
 from aeorsync.runtime import log, presence, randomness
 from aeorsync.runtime.clock import SystemClock, sleep
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.storage.access.accounts import new_root_key
-from aeorsync.storage.backup.inspection import inspect_running_node
-from aeorsync.storage.data_folder import DataFolder, open_repository
-from aeorsync.storage.random_ids import new_node_id
-from aeorsync.storage.records.node_metadata import NodeMetadataStore
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.rotation_files import KnownNodes, RotationFiles
-from aeorsync.storage.signing_key import is_last_key
 
 _POLL_S: Final = 0.2
 _THIS_NODE: Final = "this node"

@@ -26,8 +26,8 @@ from aeorsync.errors import AeorError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.api.accounts.replies import UserReply
     from aeorsync.core.auth.api_keys import KeyRule
+    from aeorsync.node.api.accounts.replies import UserReply
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.blobs import ConfigReply
 

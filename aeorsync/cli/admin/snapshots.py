@@ -24,8 +24,8 @@ from aeorsync.config.values import CommandError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.api.snapshots.restores import RestoredPathReply
-    from aeorsync.api.snapshots.snapshots import (
+    from aeorsync.node.api.snapshots.restores import RestoredPathReply
+    from aeorsync.node.api.snapshots.snapshots import (
         DeletedSnapshotReply,
         RestoredTreeReply,
         SnapshotReply,

@@ -28,7 +28,7 @@ from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.suspensions import explain
 
 if TYPE_CHECKING:
-    from aeorsync.api.accounts.replies import KeysReply, UsersReply
+    from aeorsync.node.api.accounts.replies import KeysReply, UsersReply
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.suspensions import SuspensionItem, SuspensionsReply, UploadsReply
 

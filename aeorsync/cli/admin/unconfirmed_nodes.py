@@ -18,7 +18,7 @@ from aeorsync.core.plurals import format_count
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.api.cluster.peers import PeersReply
+    from aeorsync.node.api.cluster.peers import PeersReply
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.unconfirmed import Unconfirmed
 

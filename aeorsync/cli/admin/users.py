@@ -34,8 +34,8 @@ from aeorsync.config.values import CommandError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.api.accounts.replies import KeyMade, UserNames, UserReply, UsersReply
-    from aeorsync.api.accounts.shares import ShareEnded, ShareItem
+    from aeorsync.node.api.accounts.replies import KeyMade, UserNames, UserReply, UsersReply
+    from aeorsync.node.api.accounts.shares import ShareEnded, ShareItem
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.devices import Ending
 

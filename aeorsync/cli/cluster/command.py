@@ -37,10 +37,10 @@ from aeorsync.errors import AeorError, NotFoundError, UnavailableError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.api.cluster.orphans import OrphansReply
-    from aeorsync.api.cluster.status import StatusReply
     from aeorsync.client.base import BaseClient
-    from aeorsync.cluster.placement.departure import LeavingState
+    from aeorsync.node.api.cluster.orphans import OrphansReply
+    from aeorsync.node.api.cluster.status import StatusReply
+    from aeorsync.node.cluster.placement.departure import LeavingState
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.peers import JoiningReply
 

@@ -20,14 +20,14 @@ from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.attention import explain_old_key
 
 if TYPE_CHECKING:
-    from aeorsync.api.cluster.members import MembersReply, MemberState
-    from aeorsync.api.cluster.placement import PlacementReply, WorkReply
-    from aeorsync.api.cluster.policies import PoliciesReply, PolicyState
-    from aeorsync.api.cluster.rejections import PeerRejection
-    from aeorsync.api.cluster.status import StatusReply
-    from aeorsync.cluster.peers.records import CycleProgress, PeerState
-    from aeorsync.cluster.placement.departure import LeavingState
-    from aeorsync.cluster.placement.rebalancer import Moves
+    from aeorsync.node.api.cluster.members import MembersReply, MemberState
+    from aeorsync.node.api.cluster.placement import PlacementReply, WorkReply
+    from aeorsync.node.api.cluster.policies import PoliciesReply, PolicyState
+    from aeorsync.node.api.cluster.rejections import PeerRejection
+    from aeorsync.node.api.cluster.status import StatusReply
+    from aeorsync.node.cluster.peers.records import CycleProgress, PeerState
+    from aeorsync.node.cluster.placement.departure import LeavingState
+    from aeorsync.node.cluster.placement.rebalancer import Moves
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.attention import AttentionItem
     from aeorsync.wire.conflicts import ConflictsReply

@@ -14,11 +14,11 @@ from aeorsync.config.settings import TargetNode
 from aeorsync.config.target import is_own_server
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError
-from aeorsync.runtime.system import files
-from aeorsync.storage.data_folder import DataFolder
+from aeorsync.node.storage.data_folder import DataFolder
+from aeorsync.system import files
 
 if TYPE_CHECKING:
-    from aeorsync.api.cluster.status import StatusReply
+    from aeorsync.node.api.cluster.status import StatusReply
     from aeorsync.remote.admin import JsonOf
 
 

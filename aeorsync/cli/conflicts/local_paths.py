@@ -21,7 +21,7 @@ from aeorsync.cli.synced_paths import find_local_path
 from aeorsync.client.model import ConflictVersion
 from aeorsync.core.paths import ROOT, parse
 from aeorsync.runtime import presence
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 
 
 def resolve_conflict_path(text: str, server: ServerOptions) -> ServerPath:

@@ -14,7 +14,7 @@ from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.printing import print_text
 from aeorsync.config.settings import has_display
 from aeorsync.config.values import CommandError
-from aeorsync.desktop import entries, instance
+from aeorsync.device.desktop import entries, instance
 from aeorsync.errors import AeorError
 from aeorsync.runtime.redact import escape_unprintable, redact
 
@@ -87,7 +87,7 @@ def _turn_on(*, as_json: bool) -> None:
 def _run(*, as_json: bool) -> None:
     instance.require_installed()
     instance.require_display()
-    from aeorsync.desktop import app  # noqa: PLC0415  # needs the extra
+    from aeorsync.device.desktop import app  # noqa: PLC0415  # needs the extra
     from aeorsync.runtime import log  # noqa: PLC0415  # takes a while to load
 
     log.set_up("pretty")
@@ -131,7 +131,7 @@ def open_page(
     except (AeorError, OSError) as error:
         # A file manager or launcher shows no output.
         if not (as_json or sys.stderr.isatty()) and has_display() and instance.is_installed():
-            from aeorsync.desktop.notifier import Notifier  # noqa: PLC0415  # needs the extra
+            from aeorsync.device.desktop.notifier import Notifier  # noqa: PLC0415  # needs the extra
 
             with closing(Notifier()) as notifier:
                 notifier.show("Cannot open aeorsync", redact(error_text(error)))
@@ -141,7 +141,7 @@ def open_page(
 def _open_in_browser(path: str | None, *, share: bool, history: bool, as_json: bool) -> None:
     import webbrowser  # noqa: PLC0415  # these take a while to load
 
-    from aeorsync.desktop.page.links import View, create_link  # noqa: PLC0415
+    from aeorsync.device.desktop.page.links import View, create_link  # noqa: PLC0415
 
     instance.require_installed()
     instance.require_display()

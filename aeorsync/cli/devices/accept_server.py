@@ -37,17 +37,17 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError, UnauthorizedError
+from aeorsync.node.server.open_data import join_before_first_start
+from aeorsync.node.server.web_server import listen
+from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.runtime import presence
 from aeorsync.runtime.command_lines import join
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.server.open_data import join_before_first_start
-from aeorsync.server.web_server import listen
-from aeorsync.storage.data_folder import DataFolder
 
 if TYPE_CHECKING:
-    from aeorsync.api.cluster.placement import PlacementReply
-    from aeorsync.api.cluster.status import StatusReply
-    from aeorsync.api.operations.stats import StatsReply
+    from aeorsync.node.api.cluster.placement import PlacementReply
+    from aeorsync.node.api.cluster.status import StatusReply
+    from aeorsync.node.api.operations.stats import StatsReply
     from aeorsync.remote.admin import JsonOf
 
 _POLL_INTERVAL_S: Final = 1.0

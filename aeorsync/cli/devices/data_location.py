@@ -16,9 +16,9 @@ from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError, RawValue
 from aeorsync.config.xdg import app_directory, data_variable
+from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.runtime import durable, presence
-from aeorsync.runtime.system import user, volumes
-from aeorsync.storage.data_folder import DataFolder
+from aeorsync.system import user, volumes
 
 _USABLE_FRACTION: Final = 0.9
 """The part of a disk's free space that the data of a new server may take."""

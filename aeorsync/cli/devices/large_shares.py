@@ -17,12 +17,12 @@ from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError, has_forbidden_character
 from aeorsync.core.paths import ROOT, TreePath, is_inside, parse
-from aeorsync.folder.model.remote import RemoteScope
+from aeorsync.device.folder.model.remote import RemoteScope
+from aeorsync.device.service.selection import exclusion_pattern
+from aeorsync.device.service.user_records import user_registry
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.runtime.system import volumes
-from aeorsync.service.selection import exclusion_pattern
-from aeorsync.service.user_records import user_registry
+from aeorsync.system import volumes
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient

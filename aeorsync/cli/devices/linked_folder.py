@@ -11,9 +11,9 @@ from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.printing import print_notice
 from aeorsync.config.settings import TargetNode
 from aeorsync.core.paths import TreePath
+from aeorsync.device.folder.local_checks.linked_folders import find_linked_folder
+from aeorsync.device.folder.model.remote import RemoteScope
 from aeorsync.errors import DeniedError, NotFoundError
-from aeorsync.folder.local_checks.linked_folders import find_linked_folder
-from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.runtime import presence
 from aeorsync.runtime.command_lines import command_line
 

@@ -34,15 +34,15 @@ from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.addresses import DEFAULT_PORT
 from aeorsync.errors import AeorError, ResponseTimeoutError, UnavailableError
+from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.remote.authority_file import load_client_trust
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.trust import trust_any_certificate
 from aeorsync.runtime import clock, durable
 from aeorsync.runtime.command_lines import command_line
-from aeorsync.runtime.system import processes, services
-from aeorsync.runtime.system.interface.processes import Signal
-from aeorsync.runtime.system.interface.services import ServiceDefinition
-from aeorsync.storage.data_folder import DataFolder
+from aeorsync.system import processes, services
+from aeorsync.system.interface.processes import Signal
+from aeorsync.system.interface.services import ServiceDefinition
 
 _DEFAULT_NODE_URL: Final = f"https://localhost:{DEFAULT_PORT}"
 _READY_TIMEOUT_S: Final = 60

@@ -21,12 +21,12 @@ from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import is_learned_address
 from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
+from aeorsync.device.folder.ledger.registry import FolderRegistry
+from aeorsync.device.service.mounts import mount_states
+from aeorsync.device.service.user_records import user_registry
 from aeorsync.errors import StartupError, UntrustedError
-from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.remote.address_cache import cluster_cache, cluster_fingerprint
 from aeorsync.runtime import clock
-from aeorsync.service.mounts import mount_states
-from aeorsync.service.user_records import user_registry
 
 _RELOAD_WAIT_S: Final = 15  # for a running client to apply a changed aeorsync.toml
 

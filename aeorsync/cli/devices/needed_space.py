@@ -24,11 +24,11 @@ from aeorsync.cli.devices.other_ignore_files import is_other_ignore_file
 from aeorsync.client.base import BaseClient
 from aeorsync.core.paths import ROOT, TreePath, is_inside
 from aeorsync.core.private.layout import SEALED_TYPE
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.scan.ignore import Ignore, PathFilter
+from aeorsync.device.folder.scan.scan import Scan
 from aeorsync.errors import DeniedError, NotFoundError
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.scan.ignore import Ignore, PathFilter
-from aeorsync.folder.scan.scan import Scan
 from aeorsync.runtime import presence
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.compression import compress

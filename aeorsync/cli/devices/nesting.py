@@ -27,15 +27,15 @@ from aeorsync.config.settings import TargetNode
 from aeorsync.core.paths import TreePath, is_inside
 from aeorsync.core.plurals import format_count
 from aeorsync.core.reconcile import Direction
+from aeorsync.device.folder.disk.identity import is_same_folder_at_new_path
+from aeorsync.device.folder.download.free_space import KeptFile
+from aeorsync.device.folder.model.remote import RemoteScope
+from aeorsync.device.service.free_space import create_client, free_space
+from aeorsync.device.service.moved_paths import read_origin
+from aeorsync.device.service.selection import exclusion_pattern, select_subfolder
+from aeorsync.device.service.user_records import find_folder_record
 from aeorsync.errors import AeorError
-from aeorsync.folder.disk.identity import is_same_folder_at_new_path
-from aeorsync.folder.download.free_space import KeptFile
-from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.runtime import clock, presence
-from aeorsync.service.free_space import create_client, free_space
-from aeorsync.service.moved_paths import read_origin
-from aeorsync.service.selection import exclusion_pattern, select_subfolder
-from aeorsync.service.user_records import find_folder_record
 
 _RELOAD_WAIT_S: Final = 15
 _MAX_SHOWN: Final = 10

@@ -25,9 +25,9 @@ from aeorsync.cli.printing import print_escaped_warning
 from aeorsync.config.values import CommandError
 from aeorsync.core.temporary_names import find_other_tool_data
 from aeorsync.core.text import decode_text
+from aeorsync.device.folder.scan import patterns
+from aeorsync.device.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.errors import BadRequestError
-from aeorsync.folder.scan import patterns
-from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.runtime import presence
 from aeorsync.runtime.durable import write_atomically
 

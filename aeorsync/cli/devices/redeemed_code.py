@@ -21,7 +21,7 @@ from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.runtime import durable, state_files
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.state_files import StateFileError
-from aeorsync.runtime.system import user
+from aeorsync.system import user
 from aeorsync.wire.invitations import InvitationGrant
 
 _FILE_NAME: Final = "redeemed-code"

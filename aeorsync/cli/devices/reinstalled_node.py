@@ -15,12 +15,12 @@ from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
+from aeorsync.device.folder.ledger import pause
+from aeorsync.device.folder.ledger.registry import FolderRecord, StatusRecord
+from aeorsync.device.service.overlaps import remove_sync_marker
+from aeorsync.device.service.user_records import user_registry
 from aeorsync.errors import BusyError
-from aeorsync.folder.ledger import pause
-from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.service.overlaps import remove_sync_marker
-from aeorsync.service.user_records import user_registry
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf

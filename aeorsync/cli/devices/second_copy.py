@@ -20,10 +20,10 @@ from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.errors import AeorError
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.disk_reserve import disk_reserve
-from aeorsync.runtime.system import volumes
+from aeorsync.system import volumes
 
 if TYPE_CHECKING:
-    from aeorsync.api.operations.stats import StatsReply
+    from aeorsync.node.api.operations.stats import StatsReply
     from aeorsync.remote.admin import JsonOf
 
 _GUIDE_PAGE: Final = "docs/guide/existing-files.md"

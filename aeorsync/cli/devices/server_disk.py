@@ -20,8 +20,8 @@ from aeorsync.cli.printing import print_notice
 from aeorsync.client import AsyncClient
 from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import is_loopback_url
+from aeorsync.device.folder.lending.probe import Probe, probe
 from aeorsync.errors import DeniedError
-from aeorsync.folder.lending.probe import Probe, probe
 from aeorsync.runtime.machine import machine_name
 
 _FORMAT_NOTICE: Final = (

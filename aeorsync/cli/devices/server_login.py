@@ -19,16 +19,16 @@ from aeorsync.core.addresses import is_loopback_url
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.fingerprints import fingerprint
+from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.runtime import presence, state_files
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.durable import write_atomically
 from aeorsync.runtime.state_files import StateFileError
-from aeorsync.storage.data_folder import DataFolder
 from aeorsync.wire.authors import root_key_name
 
 if TYPE_CHECKING:
-    from aeorsync.api.accounts.replies import KeyMade
-    from aeorsync.api.cluster.status import StatusReply
+    from aeorsync.node.api.accounts.replies import KeyMade
+    from aeorsync.node.api.cluster.status import StatusReply
     from aeorsync.remote.admin import JsonOf
 
 _TOKEN_LIFETIME_S: Final = 300

@@ -1,6 +1,6 @@
 """Installs an aeorsync command as a background service that survives a reboot.
 
-The first service manager that works is used; `runtime.system.interface.services` lists them.
+The first service manager that works is used; `system.interface.services` lists them.
 """
 
 import os
@@ -18,8 +18,8 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.runtime import durable, presence, state_files
 from aeorsync.runtime.state_files import StateFileError
-from aeorsync.runtime.system import services, user
-from aeorsync.runtime.system.interface.services import (
+from aeorsync.system import services, user
+from aeorsync.system.interface.services import (
     ManagerKind,
     ServiceDefinition,
     ServiceManager,

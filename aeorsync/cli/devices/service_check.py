@@ -18,16 +18,16 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.plurals import format_count
 from aeorsync.core.text import on_one_line
+from aeorsync.device.folder.ledger import pause
+from aeorsync.device.folder.ledger.registry import FolderState, StatusRecord
+from aeorsync.device.folder.model.events import DelayReason
+from aeorsync.device.service.folder_status import ClientState, FolderStatus, read_status
+from aeorsync.device.service.user_records import find_folder_record
 from aeorsync.errors import BusyError
-from aeorsync.folder.ledger import pause
-from aeorsync.folder.ledger.registry import FolderState, StatusRecord
-from aeorsync.folder.model.events import DelayReason
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.pace import IDLE_POLL_S
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.runtime.system.interface.services import ServiceManager
-from aeorsync.service.folder_status import ClientState, FolderStatus, read_status
-from aeorsync.service.user_records import find_folder_record
+from aeorsync.system.interface.services import ServiceManager
 
 _POLL_S: Final = 0.25
 _STALL_TIMEOUT_S: Final = 120.0

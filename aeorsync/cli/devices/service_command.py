@@ -29,7 +29,7 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.runtime.system.interface.services import (
+from aeorsync.system.interface.services import (
     ServiceDefinition,
     ServiceError,
     ServiceManager,
@@ -194,7 +194,7 @@ def _title(name: Service) -> str:
 
 
 def _parse_name(text: str) -> Service:
-    from aeorsync.service.mount_point import parse_real_path  # noqa: PLC0415  # loads the registry
+    from aeorsync.device.service.mount_point import parse_real_path  # noqa: PLC0415  # loads the registry
 
     with suppress(ValueError):
         return ServiceName(text)
@@ -290,7 +290,7 @@ def _start_node(managers: list[ServiceManager], definition: ServiceDefinition) -
     A request would prove less: the user may have changed the node's address, and another server
     may have taken its port.
     """
-    from aeorsync.storage.data_folder import DataFolder  # noqa: PLC0415  # loads the storage
+    from aeorsync.node.storage.data_folder import DataFolder  # noqa: PLC0415  # loads the storage
 
     folder = DataFolder(app_directory("XDG_DATA_HOME"))
     before, started_at = folder.last_ready_at(), SystemClock().now_ms()

@@ -11,8 +11,8 @@ from contextlib import suppress
 from aeorsync.cli.devices.service import mount_services, node_service, sync_service
 from aeorsync.errors import StartupError
 from aeorsync.runtime.service_log import BoundedLog, log_file
-from aeorsync.runtime.system import services
-from aeorsync.runtime.system.interface.services import ServiceDefinition
+from aeorsync.system import services
+from aeorsync.system.interface.services import ServiceDefinition
 
 
 def run_unattended(words: Sequence[str], run: Callable[[Sequence[str]], int]) -> int:

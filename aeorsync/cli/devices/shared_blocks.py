@@ -11,14 +11,14 @@ from aeorsync.cli.node_requests import to_command_error
 from aeorsync.cli.output.text import format_size, printable_text
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import TargetNode
+from aeorsync.device.folder.ledger.registry import FolderRecord
+from aeorsync.device.folder.lending.measure import Sharing, measure
+from aeorsync.device.folder.lending.switch import has_lent_all, is_lending, request_lending
+from aeorsync.device.service.free_space import create_client
+from aeorsync.device.service.record_lookup import find_record_and_cluster
+from aeorsync.device.service.user_records import find_folder_record, user_registry
 from aeorsync.errors import AeorError
-from aeorsync.folder.ledger.registry import FolderRecord
-from aeorsync.folder.lending.measure import Sharing, measure
-from aeorsync.folder.lending.switch import has_lent_all, is_lending, request_lending
 from aeorsync.runtime.command_lines import command_line
-from aeorsync.service.free_space import create_client
-from aeorsync.service.record_lookup import find_record_and_cluster
-from aeorsync.service.user_records import find_folder_record, user_registry
 
 _PROMISED_OVERHEAD: Final = 0.03
 _BACKUP_ADVICE: Final = (

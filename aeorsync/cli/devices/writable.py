@@ -9,9 +9,9 @@ from aeorsync.cli.commands import UsageError
 from aeorsync.config import folders
 from aeorsync.config.profiles import Profiles
 from aeorsync.config.xdg import app_directory
-from aeorsync.folder.disk.temp_names import PREFIX
+from aeorsync.device.folder.disk.temp_names import PREFIX
 from aeorsync.runtime import randomness
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 
 
 def require_writable_directory(directory: Path, advice: str) -> None:

@@ -24,21 +24,21 @@ from aeorsync.client.calls.changes import diff_pages
 from aeorsync.config.values import CommandError
 from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.plurals import format_count
+from aeorsync.device.folder.context import PassContext, PassStats, RemainingWork
+from aeorsync.device.folder.disk.root import DiskError, RootGoneError, SafeRoot
+from aeorsync.device.folder.download.pull import MISSING_TEXT
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.events import Downloaded, Event, Progress, Uploaded
+from aeorsync.device.folder.model.local import parent
+from aeorsync.device.folder.model.remote import RemoteScope, RemoteState, Server, read_page
+from aeorsync.device.folder.model.steps import Plan
+from aeorsync.device.folder.top_directory import create_remote_top
+from aeorsync.device.folder.transfers import TransferManager
+from aeorsync.device.folder.watch.progress import ProgressMeter
 from aeorsync.errors import AeorError, UnavailableError
-from aeorsync.folder.context import PassContext, PassStats, RemainingWork
-from aeorsync.folder.disk.root import DiskError, RootGoneError, SafeRoot
-from aeorsync.folder.download.pull import MISSING_TEXT
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Downloaded, Event, Progress, Uploaded
-from aeorsync.folder.model.local import parent
-from aeorsync.folder.model.remote import RemoteScope, RemoteState, Server, read_page
-from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.top_directory import create_remote_top
-from aeorsync.folder.transfers import TransferManager
-from aeorsync.folder.watch.progress import ProgressMeter
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 
 type PlanExecutor = Callable[[PassContext, Plan], Awaitable[None]]
 type Planner = Callable[[Collection[str] | None], Plan]

@@ -22,7 +22,7 @@ from aeorsync.wire.event_kinds import EVENT_KINDS
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
     from aeorsync.client.model import Event
-    from aeorsync.cluster.on_demand import TriggerReport
+    from aeorsync.node.cluster.on_demand import TriggerReport
     from aeorsync.remote.admin import JsonOf
 
 EVENTS_EPILOG: Final = """\

@@ -7,8 +7,8 @@ from aeorsync.client.base import BaseClient
 from aeorsync.client.folder_at_time import FolderAtTime
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.core.versions import Kind
-from aeorsync.folder.model.entry_state import to_remote_state
-from aeorsync.folder.model.remote import RemoteScope, RemoteState
+from aeorsync.device.folder.model.entry_state import to_remote_state
+from aeorsync.device.folder.model.remote import RemoteScope, RemoteState
 
 
 async def rewind_listing(

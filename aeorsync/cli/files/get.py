@@ -56,19 +56,19 @@ from aeorsync.client.model import Entry
 from aeorsync.config.values import CommandError
 from aeorsync.core.modes import READ_BITS
 from aeorsync.core.paths import is_system
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.download.pull import pull
+from aeorsync.device.folder.model.entry_state import to_remote_state
+from aeorsync.device.folder.model.local import name, parent
+from aeorsync.device.folder.model.remote import RemoteScope, RemoteState
+from aeorsync.device.folder.model.steps import Plan
+from aeorsync.device.folder.top_directory import fetch_closed_bits
 from aeorsync.errors import BadRequestError, BusyError, ConflictError, CorruptError
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.download.pull import pull
-from aeorsync.folder.model.entry_state import to_remote_state
-from aeorsync.folder.model.local import name, parent
-from aeorsync.folder.model.remote import RemoteScope, RemoteState
-from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.top_directory import fetch_closed_bits
 from aeorsync.remote.backup_transport import NO_CONTENT
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 
 _JOINING_REASON: Final = (
     f"{JOINING_TEXT}, so files may be missing. Run the same command later, or with another node"

@@ -11,7 +11,7 @@ from aeorsync.cli.path_syntax import expand_local_paths
 from aeorsync.config.values import CommandError, Exit
 from aeorsync.core.hashing import hasher
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 
 EPILOG: Final = """\
 Examples:

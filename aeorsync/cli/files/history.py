@@ -35,9 +35,9 @@ from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.api.snapshots.histories import HistoryReply
     from aeorsync.client.base import BaseClient
     from aeorsync.client.model import Version
+    from aeorsync.node.api.snapshots.histories import HistoryReply
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.timeline import Timeline
 

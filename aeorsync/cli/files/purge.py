@@ -37,8 +37,8 @@ from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.purges import BYTES_DEFERRED
 
 if TYPE_CHECKING:
-    from aeorsync.api.files.purge import PurgedReply, PurgesReply, PurgeState, PurgingNode
     from aeorsync.client.base import BaseClient
+    from aeorsync.node.api.files.purge import PurgedReply, PurgesReply, PurgeState, PurgingNode
     from aeorsync.remote.admin import JsonOf
 
 EPILOG: Final = """\

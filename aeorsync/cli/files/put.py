@@ -48,11 +48,11 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import TreePath, join, parse
 from aeorsync.core.versions import Kind
+from aeorsync.device.folder.upload.push import push
 from aeorsync.errors import ConflictError, NotFoundError, PreconditionError
-from aeorsync.folder.upload.push import push
 from aeorsync.runtime import blocking
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 
 __all__ = ["WriteOptions", "put"]
 

@@ -24,9 +24,9 @@ from aeorsync.client.private.store import map_concurrently
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import ROOT, TreePath, ancestors, is_inside
 from aeorsync.core.plurals import format_count
+from aeorsync.device.folder.guard.holds import SIDE_PHRASES
+from aeorsync.device.folder.model.events import PlannedAction, Side
 from aeorsync.errors import ConflictError, DeniedError, NotFoundError
-from aeorsync.folder.guard.holds import SIDE_PHRASES
-from aeorsync.folder.model.events import PlannedAction, Side
 
 _REFUSALS: Final = (ConflictError, DeniedError, NotFoundError)
 

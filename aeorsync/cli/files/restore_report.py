@@ -24,7 +24,7 @@ from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.client.model import RestoreResult
-    from aeorsync.service.local_restore import LocalFolder
+    from aeorsync.device.service.local_restore import LocalFolder
 
 _CHANGE_LABELS: Final = {"older": "reverted", "back": "recovered", "gone": "deleted"}
 """The label for each kind of change that a restore makes."""

@@ -16,17 +16,17 @@ from aeorsync.cli.synced_paths import find_synced_paths
 from aeorsync.config.values import CommandError
 from aeorsync.core.home import SHARED_NAME
 from aeorsync.core.paths import TreePath, is_inside
-from aeorsync.folder.model.events import PlannedAction
-from aeorsync.folder.model.options import RestoreStep
-from aeorsync.service.local_restore import (
+from aeorsync.device.folder.model.events import PlannedAction
+from aeorsync.device.folder.model.options import RestoreStep
+from aeorsync.device.service.local_restore import (
     DiskComparison,
     FolderUnusableError,
     LocalFolder,
 )
-from aeorsync.service.user_records import user_registry
+from aeorsync.device.service.user_records import user_registry
 
 if TYPE_CHECKING:
-    from aeorsync.folder.model.events import Outcome
+    from aeorsync.device.folder.model.events import Outcome
 
 _STEP_LABELS: Final = {
     RestoreStep.COMPARE: "Comparing this disk with the server",

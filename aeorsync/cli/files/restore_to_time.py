@@ -32,10 +32,10 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.plurals import format_count
 from aeorsync.core.reconcile import Direction
-from aeorsync.folder.model.events import ProblemReason
+from aeorsync.device.folder.model.events import ProblemReason
+from aeorsync.device.service.local_restore import LEFT_OUT_REASON
 from aeorsync.runtime import presence
 from aeorsync.runtime.clock import format_exact_time
-from aeorsync.service.local_restore import LEFT_OUT_REASON
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
 _STILL_DIFFERENT_REASON: Final = (

@@ -11,12 +11,12 @@ from aeorsync.cli.private.local import make_private_folder_predicate
 from aeorsync.client.calls.writes import WriteOptions
 from aeorsync.core.temporary_names import find_other_tool_data, is_desktop_trash
 from aeorsync.core.versions import Kind
-from aeorsync.folder.disk import names, temp_names
-from aeorsync.folder.model.local import Fingerprint, join
-from aeorsync.folder.model.remote import RemoteScope
-from aeorsync.folder.model.steps import Plan, Upload
-from aeorsync.runtime.system import files, volumes
-from aeorsync.runtime.system.interface.files import FileDescriptor
+from aeorsync.device.folder.disk import names, temp_names
+from aeorsync.device.folder.model.local import Fingerprint, join
+from aeorsync.device.folder.model.remote import RemoteScope
+from aeorsync.device.folder.model.steps import Plan, Upload
+from aeorsync.system import files, volumes
+from aeorsync.system.interface.files import FileDescriptor
 
 _EXISTS_REASON = "it exists on the server; it was not overwritten"
 _PRIVATE_REASON = "it is a local private folder, so it was skipped; upload it separately"

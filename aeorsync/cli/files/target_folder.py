@@ -29,21 +29,21 @@ from aeorsync.cli.files.transfer_report import TransferReport
 from aeorsync.client.calls.destinations import find_other_spelling, same_entry_reason
 from aeorsync.core.hashing import short_hash
 from aeorsync.core.versions import Kind
+from aeorsync.device.folder.disk import names, temp_names
+from aeorsync.device.folder.disk.directory import Directory
+from aeorsync.device.folder.disk.file_content import ParentDirectoryCache
+from aeorsync.device.folder.disk.root import ParentGoneError, SafeRoot, translate_disk_errors
+from aeorsync.device.folder.disk.temp_cleanup import clean_temp_files
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model import local
+from aeorsync.device.folder.model.local import Fingerprint
+from aeorsync.device.folder.model.remote import RemoteScope, RemoteState
+from aeorsync.device.folder.model.steps import Download, Plan
+from aeorsync.device.folder.top_directory import create_local_top
 from aeorsync.errors import AeorError
-from aeorsync.folder.disk import names, temp_names
-from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.disk.file_content import ParentDirectoryCache
-from aeorsync.folder.disk.root import ParentGoneError, SafeRoot, translate_disk_errors
-from aeorsync.folder.disk.temp_cleanup import clean_temp_files
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model import local
-from aeorsync.folder.model.local import Fingerprint
-from aeorsync.folder.model.remote import RemoteScope, RemoteState
-from aeorsync.folder.model.steps import Download, Plan
-from aeorsync.folder.top_directory import create_local_top
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.system import files, locks
-from aeorsync.runtime.system.interface.locks import DirectoryLock
+from aeorsync.system import files, locks
+from aeorsync.system.interface.locks import DirectoryLock
 from aeorsync.wire.limits import MIB
 
 MAX_BATCHED_FILE_BYTES: Final = 8 * MIB

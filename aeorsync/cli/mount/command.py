@@ -181,7 +181,7 @@ def mount(  # noqa: PLR0913  # one parameter a flag
     moment = parse_at_option(at, snapshot=snapshot)
     with loading_modules():
         from aeorsync.config import folders  # noqa: PLC0415
-        from aeorsync.service import mount_point  # noqa: PLC0415  # loads the registry
+        from aeorsync.device.service import mount_point  # noqa: PLC0415  # loads the registry
 
     options = ["--private"] * private + ["--allow-other"] * allow_other
     for name in ("--cache-size", "--max-delete", "--write-group"):

@@ -10,17 +10,17 @@ from aeorsync.cli.mount.status import read_mount_status
 from aeorsync.cli.printing import print_notice
 from aeorsync.cli.synced_paths import find_synced_paths
 from aeorsync.config.values import Exit
+from aeorsync.device.folder.ledger.pause import request_pause
+from aeorsync.device.folder.ledger.scratch import scratch_copy
+from aeorsync.device.folder.model import local
+from aeorsync.device.folder.on_demand.status import find_unsent
+from aeorsync.device.service.folder_status import ClientState
+from aeorsync.device.service.mount_point import find_mount
+from aeorsync.device.service.mounts import MountState, refuse_mount
+from aeorsync.device.service.unsent import list_some
 from aeorsync.errors import BusyError, StartupError
-from aeorsync.folder.ledger.pause import request_pause
-from aeorsync.folder.ledger.scratch import scratch_copy
-from aeorsync.folder.model import local
-from aeorsync.folder.on_demand.status import find_unsent
 from aeorsync.runtime import clock
 from aeorsync.runtime.command_lines import command_line
-from aeorsync.service.folder_status import ClientState
-from aeorsync.service.mount_point import find_mount
-from aeorsync.service.mounts import MountState, refuse_mount
-from aeorsync.service.unsent import list_some
 
 _POLL_S: Final = 0.2
 _STALLED_S: Final = 20.0

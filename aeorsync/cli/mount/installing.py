@@ -29,9 +29,9 @@ from aeorsync.cli.printing import print_remark
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen
 from aeorsync.config.target import profile_name, resolve_target, service_key
 from aeorsync.config.values import CommandError, Exit
+from aeorsync.device.service.mount_point import MountRequest, prepared
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
-from aeorsync.service.mount_point import MountRequest, prepared
 
 
 def install_mount(request: MountRequest) -> int:

@@ -7,15 +7,15 @@ from aeorsync.cli.sync.screen import JsonScreen, LineScreen
 from aeorsync.client.base import BaseClient
 from aeorsync.config.target import TargetNode, resolve_target
 from aeorsync.config.values import Exit, config_error
-from aeorsync.folder.model import events
-from aeorsync.mount.access import Access
-from aeorsync.mount.past_mount import serve_past
+from aeorsync.device.folder.model import events
+from aeorsync.device.mount.access import Access
+from aeorsync.device.mount.past_mount import serve_past
+from aeorsync.device.service.folder_group import run_until_first_done
+from aeorsync.device.service.mount_point import DEFAULT_CACHE_SIZE, MountRequest
+from aeorsync.device.service.mounts import MountPoint, remove_tree
+from aeorsync.device.service.signals import StopSignals
 from aeorsync.runtime import blocking, durable, machine, private_marker
-from aeorsync.runtime.system.interface.fuse import MountError
-from aeorsync.service.folder_group import run_until_first_done
-from aeorsync.service.mount_point import DEFAULT_CACHE_SIZE, MountRequest
-from aeorsync.service.mounts import MountPoint, remove_tree
-from aeorsync.service.signals import StopSignals
+from aeorsync.system.interface.fuse import MountError
 
 
 def mount_past(

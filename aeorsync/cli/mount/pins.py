@@ -16,18 +16,18 @@ from aeorsync.cli.mount.status import read_mount_status
 from aeorsync.cli.sync.messages import prefix_with_path
 from aeorsync.config.values import Exit
 from aeorsync.core.plurals import format_count
+from aeorsync.device.folder.guard import holds
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.ledger.registry import FolderState
+from aeorsync.device.folder.model import local
+from aeorsync.device.folder.model.events import ProblemReason
+from aeorsync.device.service.folder_status import FolderStatus
+from aeorsync.device.service.mount_point import find_mount
+from aeorsync.device.service.mounts import MountState
 from aeorsync.errors import StartupError
-from aeorsync.folder.guard import holds
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.registry import FolderState
-from aeorsync.folder.model import local
-from aeorsync.folder.model.events import ProblemReason
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import redact
-from aeorsync.service.folder_status import FolderStatus
-from aeorsync.service.mount_point import find_mount
-from aeorsync.service.mounts import MountState
 
 _POLL_S: Final = 0.2
 _STALLED_S: Final = 5.0

@@ -17,29 +17,29 @@ from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import TreePath
 from aeorsync.core.plurals import format_count
-from aeorsync.errors import AeorError, BusyError, CorruptError, StartupError
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.guard import holds
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.registry import StatusRecord
-from aeorsync.folder.model.events import Side
-from aeorsync.folder.on_demand.lost import recover_from_cache
-from aeorsync.mount.cached_files import read_cached_file
-from aeorsync.runtime import command_lines, presence
-from aeorsync.runtime.clock import format_exact_time
-from aeorsync.runtime.redact import redact
-from aeorsync.runtime.system import fuse
-from aeorsync.service.folder_list import user_pauses
-from aeorsync.service.free_space import find_local_only
-from aeorsync.service.mount_point import find_mount, mounts_containing, parse_real_path
-from aeorsync.service.mounts import MountPoint, MountState, remove_tree
-from aeorsync.service.unsent import (
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.guard import holds
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.ledger.registry import StatusRecord
+from aeorsync.device.folder.model.events import Side
+from aeorsync.device.folder.on_demand.lost import recover_from_cache
+from aeorsync.device.mount.cached_files import read_cached_file
+from aeorsync.device.service.folder_list import user_pauses
+from aeorsync.device.service.free_space import find_local_only
+from aeorsync.device.service.mount_point import find_mount, mounts_containing, parse_real_path
+from aeorsync.device.service.mounts import MountPoint, MountState, remove_tree
+from aeorsync.device.service.unsent import (
     describe_unsent,
     find_backing_files,
     find_unsent_changes,
     find_unsynced_files,
     list_some,
 )
+from aeorsync.errors import AeorError, BusyError, CorruptError, StartupError
+from aeorsync.runtime import command_lines, presence
+from aeorsync.runtime.clock import format_exact_time
+from aeorsync.runtime.redact import redact
+from aeorsync.system import fuse
 
 
 def open_ledger(state: MountState) -> Ledger:

@@ -9,25 +9,25 @@ from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.sync.running import make_screen
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.values import Exit
+from aeorsync.device.folder.disk import identity
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.mount.access import Access
+from aeorsync.device.mount.cached_files import read_cached_file
+from aeorsync.device.mount.mount import Mount
+from aeorsync.device.service.mount_point import DEFAULT_CACHE_SIZE, MountRequest
+from aeorsync.device.service.mount_reads import ReadConnection
+from aeorsync.device.service.mount_session import MountSession
+from aeorsync.device.service.mounts import MountPoint, MountSettings, MountState
+from aeorsync.device.service.runner import find_node
 from aeorsync.errors import AeorError, CorruptError, StartupError
-from aeorsync.folder.disk import identity
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.mount.access import Access
-from aeorsync.mount.cached_files import read_cached_file
-from aeorsync.mount.mount import Mount
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.resources import (
     limit_malloc_arenas,
     reduce_gc_frequency,
     retain_freed_memory,
 )
-from aeorsync.runtime.system import files, processes
-from aeorsync.runtime.system.interface.files import FileDescriptor
-from aeorsync.service.mount_point import DEFAULT_CACHE_SIZE, MountRequest
-from aeorsync.service.mount_reads import ReadConnection
-from aeorsync.service.mount_session import MountSession
-from aeorsync.service.mounts import MountPoint, MountSettings, MountState
-from aeorsync.service.runner import find_node
+from aeorsync.system import files, processes
+from aeorsync.system.interface.files import FileDescriptor
 
 
 def run_mount(request: MountRequest, point: MountPoint, *, is_trial: bool = False) -> int:

@@ -18,15 +18,15 @@ from aeorsync.cli.sync.status import (
     worst_exit_code,
 )
 from aeorsync.config.xdg import app_directory
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.ledger.registry import FolderState, StatusRecord
+from aeorsync.device.service.attention import read_attention
+from aeorsync.device.service.folder_status import ClientState, FolderStatus, read_status
+from aeorsync.device.service.mount_point import mounts_containing, parse_real_path
+from aeorsync.device.service.mounts import MountState, mount_states
+from aeorsync.device.service.unsent import describe_unsent, find_unsent_changes
 from aeorsync.errors import AeorError
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.registry import FolderState, StatusRecord
 from aeorsync.runtime.redact import redact
-from aeorsync.service.attention import read_attention
-from aeorsync.service.folder_status import ClientState, FolderStatus, read_status
-from aeorsync.service.mount_point import mounts_containing, parse_real_path
-from aeorsync.service.mounts import MountState, mount_states
-from aeorsync.service.unsent import describe_unsent, find_unsent_changes
 
 _MAX_PINS_SHOWN: Final = 20
 

@@ -26,16 +26,16 @@ from pathlib import Path
 from rich.console import Console
 from rich.text import Text
 
-from aeorsync.api.state.sign_in_links import LIFETIME_S
 from aeorsync.cli.output.wrapping import wrap_words
 from aeorsync.config.settings import Exit, is_loopback, is_stdout_journal
 from aeorsync.errors import StartupError
+from aeorsync.node.api.state.sign_in_links import LIFETIME_S
+from aeorsync.node.server.node import ReadyInfo
+from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.durable import write_atomically
 from aeorsync.runtime.log import get_logger
-from aeorsync.runtime.system import files, terminal, user
-from aeorsync.server.node import ReadyInfo
-from aeorsync.storage.data_folder import DataFolder
+from aeorsync.system import files, terminal, user
 
 log = get_logger(__name__)
 
@@ -102,7 +102,7 @@ def _is_stdout_synced_file() -> bool:
     """Whether the output goes to a file in a folder that any user of this machine syncs."""
     if not stat.S_ISREG(files.fstat(1).st_mode):
         return False
-    from aeorsync.folder.disk import identity  # noqa: PLC0415  # only a first start needs it
+    from aeorsync.device.folder.disk import identity  # noqa: PLC0415  # only a first start needs it
 
     try:
         output = Path(files.real_path(1))

@@ -13,9 +13,9 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.api.cluster.members import MemberState
-    from aeorsync.cluster.on_demand import TriggerReport
-    from aeorsync.cluster.peers.records import PeerState
+    from aeorsync.node.api.cluster.members import MemberState
+    from aeorsync.node.cluster.on_demand import TriggerReport
+    from aeorsync.node.cluster.peers.records import PeerState
     from aeorsync.remote.admin import JsonOf
 
 _PEER_COLUMNS: Final = ("PEER", "STATE", "SYNCED", "CLOCK")

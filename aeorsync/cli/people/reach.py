@@ -14,7 +14,7 @@ from aeorsync.config.settings import TargetNode
 from aeorsync.core.paths import TreePath, is_inside
 
 if TYPE_CHECKING:
-    from aeorsync.api.accounts.folder_access import FolderAccess, FolderAccessItem
+    from aeorsync.node.api.accounts.folder_access import FolderAccess, FolderAccessItem
     from aeorsync.remote.admin import JsonOf
 
 _SENTENCES: Final = {

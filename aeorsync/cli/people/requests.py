@@ -8,7 +8,7 @@ from aeorsync.config.values import CommandError
 from aeorsync.errors import AeorError, DeniedError
 
 if TYPE_CHECKING:
-    from aeorsync.api.accounts.people import CurrentPerson
+    from aeorsync.node.api.accounts.people import CurrentPerson
     from aeorsync.remote.admin import JsonOf
 
 

@@ -28,7 +28,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 
 if TYPE_CHECKING:
-    from aeorsync.api.accounts.shares import ShareEnded, ShareItem, SharesReply
+    from aeorsync.node.api.accounts.shares import ShareEnded, ShareItem, SharesReply
     from aeorsync.remote.admin import JsonOf
 
 _SHOW_TIME_WITHIN_MS: Final = 86_400_000  # an expiry this close is shown with its time

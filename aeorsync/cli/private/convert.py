@@ -31,19 +31,19 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.core.plurals import format_count
 from aeorsync.core.private.keys import FolderKey
 from aeorsync.core.private.layout import SUFFIX
+from aeorsync.device.folder.disk import identity
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.ledger.private_key import PrivateKey, read_key
+from aeorsync.device.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
+from aeorsync.device.service.mounts import folders_and_mounts
+from aeorsync.device.service.private import store_key
+from aeorsync.device.service.user_records import user_registry
 from aeorsync.errors import AeorError, NotFoundError, PreconditionError
-from aeorsync.folder.disk import identity
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.private_key import PrivateKey, read_key
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.runtime import blocking, command_lines, presence, private_marker, randomness
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.service.mounts import folders_and_mounts
-from aeorsync.service.private import store_key
-from aeorsync.service.user_records import user_registry
 
 if TYPE_CHECKING:
-    from aeorsync.api.files.purge import PurgedReply
+    from aeorsync.node.api.files.purge import PurgedReply
     from aeorsync.remote.admin import JsonOf
 
 _PURGE_LIMITS_MESSAGE: Final = (

@@ -36,11 +36,11 @@ from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import NAME_CONTINUATION, FolderKey
 from aeorsync.core.private.seals import Seal
 from aeorsync.core.private.slots import KeySlot
+from aeorsync.device.folder.disk import names
 from aeorsync.errors import DECODE_ERRORS, AeorError, ConflictError, CorruptError, ForgedError
-from aeorsync.folder.disk import names
 from aeorsync.runtime import durable, presence
-from aeorsync.runtime.system import files
-from aeorsync.runtime.system.interface.files import FileDescriptor
+from aeorsync.system import files
+from aeorsync.system.interface.files import FileDescriptor
 from aeorsync.wire.limits import MIB
 
 _PATH_TAKEN_MESSAGE: Final = "another file exists at this path; it was not overwritten"

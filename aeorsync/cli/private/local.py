@@ -21,7 +21,7 @@ def make_private_folder_predicate() -> Callable[[Path], bool]:
     with suppress(StartupError):  # a service has no home directory
         state = app_directory("XDG_STATE_HOME")
         if any(presence.glob(state, "folders/*/private.key")):
-            from aeorsync.folder.local_checks.private_folders import PrivateFolders  # noqa: PLC0415
+            from aeorsync.device.folder.local_checks.private_folders import PrivateFolders  # noqa: PLC0415
 
             return PrivateFolders(state).is_private
     return private_marker.is_marked

@@ -37,7 +37,7 @@ from aeorsync.errors import NotFoundError
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.runtime.system import user
+from aeorsync.system import user
 
 _MAX_NAME_LENGTH: Final = 100
 

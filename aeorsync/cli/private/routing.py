@@ -29,8 +29,8 @@ from aeorsync.wire.limits import MAX_PAGE
 
 if TYPE_CHECKING:
     from aeorsync.core.private.keys import FolderKey
-    from aeorsync.folder.ledger.private_key import PrivateKey
-    from aeorsync.folder.ledger.registry import StatusRecord
+    from aeorsync.device.folder.ledger.private_key import PrivateKey
+    from aeorsync.device.folder.ledger.registry import StatusRecord
 
 
 class _StatCachingClient(BaseClient):
@@ -157,9 +157,9 @@ def _synced_private_folders() -> Iterator[tuple[StatusRecord, PrivateKey]]:
     if not any(any(presence.glob(state, f"{pattern}/private.key")) for pattern in records):
         return
     # Imported here: they take a while to load.
-    from aeorsync.folder.ledger.private_key import read_key  # noqa: PLC0415
-    from aeorsync.folder.ledger.registry import FolderRegistry  # noqa: PLC0415
-    from aeorsync.service.mounts import mount_records  # noqa: PLC0415
+    from aeorsync.device.folder.ledger.private_key import read_key  # noqa: PLC0415
+    from aeorsync.device.folder.ledger.registry import FolderRegistry  # noqa: PLC0415
+    from aeorsync.device.service.mounts import mount_records  # noqa: PLC0415
 
     for record, note in (*FolderRegistry(state).all(), *mount_records(state)):
         with suppress(CorruptError):

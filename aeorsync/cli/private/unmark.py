@@ -11,13 +11,13 @@ from aeorsync.cli.printing import print_text
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
-from aeorsync.folder.disk import identity
-from aeorsync.folder.local_checks.last_synced import remove_last_synced
-from aeorsync.folder.local_checks.private_folders import PrivateFolders
+from aeorsync.device.folder.disk import identity
+from aeorsync.device.folder.local_checks.last_synced import remove_last_synced
+from aeorsync.device.folder.local_checks.private_folders import PrivateFolders
+from aeorsync.device.service.mounts import MountPoint, folders_and_mounts
 from aeorsync.runtime import presence, private_marker
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.service.mounts import MountPoint, folders_and_mounts
 
 
 def unmark(folder: Path, *, assume_yes: bool, as_json: bool) -> None:

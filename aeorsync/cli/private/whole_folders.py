@@ -20,7 +20,7 @@ from aeorsync.core.paths import TreePath, ancestors, is_inside
 from aeorsync.core.private.layout import KDF_FILE, MARKER_CONTENT, MARKER_TYPE, SUFFIX
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 from aeorsync.runtime import command_lines
-from aeorsync.runtime.system import user
+from aeorsync.system import user
 
 
 async def is_private_root(client: BaseClient, path: str) -> bool:

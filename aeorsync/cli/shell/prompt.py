@@ -21,7 +21,7 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError
 from aeorsync.runtime import durable
 from aeorsync.runtime.redact import redact
-from aeorsync.runtime.system import files
+from aeorsync.system import files
 
 MAX_HISTORY_LINES: Final = 1000
 _SECRET_FLAG_PATTERN: Final = re.compile(r"--[\w-]*(key|token|password|secret)\b")

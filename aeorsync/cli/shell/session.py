@@ -30,7 +30,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.text import on_one_line
 from aeorsync.runtime import command_lines
-from aeorsync.runtime.system import user
+from aeorsync.system import user
 
 MAX_LINE_LENGTH: Final = 1 << 20
 _HELP_WORDS: Final = {"?", "help"}

@@ -30,7 +30,7 @@ from aeorsync.config import folders as table
 from aeorsync.config.folders import SyncFolder, SyncSettings
 from aeorsync.config.values import RawValue, config_error, parse_consistency
 from aeorsync.core.suggestions import closest_name
-from aeorsync.folder.model.events import Side
+from aeorsync.device.folder.model.events import Side
 from aeorsync.runtime import presence
 
 _STATUS: Final = "status"
@@ -210,7 +210,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         return
     with loading_modules():
         from aeorsync.cli.sync.running import run  # noqa: PLC0415  # loads HTTP
-        from aeorsync.service.runner import SyncOptions  # noqa: PLC0415  # loads HTTP
+        from aeorsync.device.service.runner import SyncOptions  # noqa: PLC0415  # loads HTTP
 
     settings = _select_folders(local, remote, flags, config=config, is_all=all_)
     limit = None if bandwidth_limit is None else RawValue(bandwidth_limit, "--bandwidth-limit")

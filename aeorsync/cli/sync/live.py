@@ -27,11 +27,11 @@ from aeorsync.cli.output.wrapping import wrap_words
 from aeorsync.cli.sync import messages
 from aeorsync.cli.sync.messages import StyledLine
 from aeorsync.cli.sync.screen import REDRAWS_PER_S, LineScreen
-from aeorsync.folder.model import events
-from aeorsync.folder.model.events import Event, Phase
+from aeorsync.device.folder.model import events
+from aeorsync.device.folder.model.events import Event, Phase
+from aeorsync.device.service.screen import Screen
 from aeorsync.runtime.redact import redact
-from aeorsync.runtime.system import terminal
-from aeorsync.service.screen import Screen
+from aeorsync.system import terminal
 
 MAX_LINES: Final = 40
 _RATE_WINDOW_S: Final = 3.0

@@ -10,10 +10,10 @@ from typing import Any, Final
 
 import msgspec
 
-from aeorsync.folder.model import events
-from aeorsync.folder.model.events import Event, Outcome, Side
+from aeorsync.device.folder.model import events
+from aeorsync.device.folder.model.events import Event, Outcome, Side
+from aeorsync.device.service.folder_status import describe_pause
 from aeorsync.runtime.redact import redact
-from aeorsync.service.folder_status import describe_pause
 
 type StyledLine = list[tuple[str, str]]
 """A line in pieces, each with its style; an empty style means none."""

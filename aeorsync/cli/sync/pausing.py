@@ -17,14 +17,14 @@ from aeorsync.cli.commands import UsageError
 from aeorsync.config.folders import parse_local
 from aeorsync.config.values import Exit, RawValue, parse_duration
 from aeorsync.config.xdg import app_directory
+from aeorsync.device.service.folder_list import ListedFolder, list_folders, list_mount, user_pauses
+from aeorsync.device.service.folder_status import IGNORES_PAUSE, ClientState, describe_pause
+from aeorsync.device.service.mounts import mount_states
+from aeorsync.device.service.user_records import user_registry
 from aeorsync.errors import BusyError, StartupError
 from aeorsync.runtime import clock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import redact
-from aeorsync.service.folder_list import ListedFolder, list_folders, list_mount, user_pauses
-from aeorsync.service.folder_status import IGNORES_PAUSE, ClientState, describe_pause
-from aeorsync.service.mounts import mount_states
-from aeorsync.service.user_records import user_registry
 
 CLOSE_TIMEOUT_S: Final = 15.0
 _OLD_CLIENT_TIMEOUT_S: Final = 3.0

@@ -17,22 +17,22 @@ from aeorsync.config.folders import parse_local, parse_remote
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
 from aeorsync.config.xdg import app_directory
+from aeorsync.device.folder.guard import holds
+from aeorsync.device.folder.ledger import heartbeat
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.ledger.private_key import read_key
+from aeorsync.device.folder.ledger.registry import FolderRecord, StatusRecord
+from aeorsync.device.folder.local_checks.private_folders import PrivateFolders
+from aeorsync.device.folder.model.events import ProblemReason, Side
+from aeorsync.device.service.folder_list import list_unstarted_folders, user_pauses
+from aeorsync.device.service.mounts import refuse_mount
+from aeorsync.device.service.moved_paths import remember_origin
+from aeorsync.device.service.overlaps import remove_sync_marker
+from aeorsync.device.service.user_records import user_registry
 from aeorsync.errors import AeorError, BusyError, StartupError
-from aeorsync.folder.guard import holds
-from aeorsync.folder.ledger import heartbeat
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.private_key import read_key
-from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
-from aeorsync.folder.local_checks.private_folders import PrivateFolders
-from aeorsync.folder.model.events import ProblemReason, Side
 from aeorsync.runtime import command_lines, private_marker
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import redact
-from aeorsync.service.folder_list import list_unstarted_folders, user_pauses
-from aeorsync.service.mounts import refuse_mount
-from aeorsync.service.moved_paths import remember_origin
-from aeorsync.service.overlaps import remove_sync_marker
-from aeorsync.service.user_records import user_registry
 
 
 def forget_folder(text: str | None, *, as_json: bool) -> None:
@@ -98,7 +98,7 @@ def _leave_last_synced(record: FolderRecord, stored: StatusRecord) -> None:
     # A damaged record or a missing folder must not keep the user from forgetting it.
     with suppress(AeorError, OSError):
         if (key := read_key(record.folder)) is not None and record.has_ledger:
-            from aeorsync.folder.local_checks.last_synced import write_last_synced  # noqa: PLC0415  # ciphers
+            from aeorsync.device.folder.local_checks.last_synced import write_last_synced  # noqa: PLC0415  # ciphers
 
             with Ledger(record.ledger, read_only=True) as ledger:
                 write_last_synced(Path(stored.local), ledger, key, stored.scope)

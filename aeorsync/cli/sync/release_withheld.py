@@ -8,12 +8,12 @@ from aeorsync.cli.commands import UsageError
 from aeorsync.cli.sync.records import describe_release_time
 from aeorsync.config.folders import parse_local
 from aeorsync.config.values import RawValue
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
-from aeorsync.folder.model import local
-from aeorsync.folder.plan import withheld
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.ledger.registry import FolderRecord, StatusRecord
+from aeorsync.device.folder.model import local
+from aeorsync.device.folder.plan import withheld
+from aeorsync.device.service.user_records import user_registry
 from aeorsync.runtime.redact import redact
-from aeorsync.service.user_records import user_registry
 
 
 def release_withheld(text: str | None, *, as_json: bool) -> None:

@@ -13,23 +13,23 @@ from aeorsync.config.folders import BYTES_PER_KB, SyncFolder, SyncSettings
 from aeorsync.config.switches import may_force_color
 from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
-from aeorsync.folder.ledger import heartbeat
-from aeorsync.folder.ledger.registry import FolderRegistry
-from aeorsync.folder.local_checks.private_folders import PrivateFolders
+from aeorsync.device.folder.ledger import heartbeat
+from aeorsync.device.folder.ledger.registry import FolderRegistry
+from aeorsync.device.folder.local_checks.private_folders import PrivateFolders
+from aeorsync.device.service.failures import worst_code
+from aeorsync.device.service.folder_group import FolderGroup
+from aeorsync.device.service.runner import FolderRunner, SyncOptions
+from aeorsync.device.service.screen import Screen
+from aeorsync.device.service.signals import catch_stop_signals
+from aeorsync.device.service.user_records import record_of, user_registry
 from aeorsync.remote.bandwidth import BandwidthLimit
 from aeorsync.runtime.resources import (
     limit_malloc_arenas,
     reduce_gc_frequency,
     retain_freed_memory,
 )
-from aeorsync.runtime.system import processes
-from aeorsync.runtime.system.interface.processes import Signal
-from aeorsync.service.failures import worst_code
-from aeorsync.service.folder_group import FolderGroup
-from aeorsync.service.runner import FolderRunner, SyncOptions
-from aeorsync.service.screen import Screen
-from aeorsync.service.signals import catch_stop_signals
-from aeorsync.service.user_records import record_of, user_registry
+from aeorsync.system import processes
+from aeorsync.system.interface.processes import Signal
 
 
 def run(folders: Sequence[SyncFolder], sync_options: SyncOptions, file_limit: int = 0) -> int:

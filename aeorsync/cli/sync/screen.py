@@ -16,13 +16,13 @@ import msgspec
 from aeorsync.cli.sync import messages
 from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.cli.sync.messages import StyledLine
-from aeorsync.folder.model import events
-from aeorsync.folder.model.events import Event, Outcome
+from aeorsync.device.folder.model import events
+from aeorsync.device.folder.model.events import Event, Outcome
+from aeorsync.device.service.screen import FILE_EVENTS, Screen
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable, redact
-from aeorsync.runtime.system import terminal
-from aeorsync.service.screen import FILE_EVENTS, Screen
+from aeorsync.system import terminal
 
 REDRAWS_PER_S: Final = 5
 """Updates of the progress per second."""

@@ -25,31 +25,39 @@ from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import is_unconfigured, stored_ca_file
 from aeorsync.config.values import RawValue
 from aeorsync.config.xdg import app_directory
-from aeorsync.errors import AeorError
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.private_key import compute_state_code, read_key
-from aeorsync.folder.ledger.registry import (
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.ledger.private_key import compute_state_code, read_key
+from aeorsync.device.folder.ledger.registry import (
     MAX_LISTED,
     DelayedPath,
     FolderRecord,
     FolderState,
     StatusRecord,
 )
-from aeorsync.folder.local_checks.linked_folders import describe_linked_folder, find_linked_folder
-from aeorsync.folder.moves.selection import configured_paths
-from aeorsync.remote.address_cache import Route, cluster_cache
-from aeorsync.runtime import command_lines
-from aeorsync.runtime.command_lines import MountNames, command_line
-from aeorsync.runtime.redact import redact
-from aeorsync.service.attention import AttentionList, read_attention
-from aeorsync.service.folder_list import (
+from aeorsync.device.folder.local_checks.linked_folders import (
+    describe_linked_folder,
+    find_linked_folder,
+)
+from aeorsync.device.folder.moves.selection import configured_paths
+from aeorsync.device.service.attention import AttentionList, read_attention
+from aeorsync.device.service.folder_list import (
     list_running_mounts,
     list_unstarted_folders,
     read_held_deletions,
 )
-from aeorsync.service.folder_status import ClientState, FolderStatus, describe_pause, read_status
-from aeorsync.service.mounts import refuse_mount
-from aeorsync.service.user_records import user_registry
+from aeorsync.device.service.folder_status import (
+    ClientState,
+    FolderStatus,
+    describe_pause,
+    read_status,
+)
+from aeorsync.device.service.mounts import refuse_mount
+from aeorsync.device.service.user_records import user_registry
+from aeorsync.errors import AeorError
+from aeorsync.remote.address_cache import Route, cluster_cache
+from aeorsync.runtime import command_lines
+from aeorsync.runtime.command_lines import MountNames, command_line
+from aeorsync.runtime.redact import redact
 
 _MAX_SHOWN: Final = 20
 _MAX_LINKS_SHOWN: Final = 5

@@ -23,8 +23,8 @@ from typing import NamedTuple
 from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.errors import ConflictError
 from aeorsync.runtime.entries import entry_exists
-from aeorsync.runtime.system import files, volumes
-from aeorsync.runtime.system.interface.files import ImpossibleNameError
+from aeorsync.system import files, volumes
+from aeorsync.system.interface.files import ImpossibleNameError
 
 
 class NameClashError(ConflictError):

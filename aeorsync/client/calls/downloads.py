@@ -36,8 +36,8 @@ from aeorsync.core.versions import MAX_SIZE
 from aeorsync.errors import BadRequestError, BusyError, ConflictError, CorruptError
 from aeorsync.runtime import blocking, durable
 from aeorsync.runtime.disk_reserve import fits_beside_reserve, no_space_error
-from aeorsync.runtime.system import files, locks
-from aeorsync.runtime.system.interface.files import FileDescriptor
+from aeorsync.system import files, locks
+from aeorsync.system.interface.files import FileDescriptor
 from aeorsync.wire.headers import parse_closed
 from aeorsync.wire.limits import MIB
 

@@ -30,7 +30,7 @@ from typing import Any, BinaryIO, Final, Protocol
 from aeorsync.core.modes import missing_read_bits
 from aeorsync.errors import StaleError
 from aeorsync.runtime import blocking
-from aeorsync.runtime.system import files, terminal, volumes
+from aeorsync.system import files, terminal, volumes
 from aeorsync.wire.limits import MIB
 
 Source = (

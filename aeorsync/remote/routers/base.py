@@ -8,7 +8,7 @@ from typing import Final, Protocol
 
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime.log import get_logger
-from aeorsync.runtime.system import network
+from aeorsync.system import network
 from aeorsync.wire.router_messages import NO_ADDRESS, SSDP_GROUP
 
 Destination = tuple[str, int]

@@ -23,7 +23,7 @@ from contextlib import contextmanager, suppress
 from functools import cached_property, partial
 from typing import Any, Final, Protocol
 
-from aeorsync.runtime.system import processes
+from aeorsync.system import processes
 
 MAX_WORKING: Final = 16
 """Threads hash and compress without the interpreter lock; more would only compete for it."""

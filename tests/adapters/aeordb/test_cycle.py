@@ -12,17 +12,17 @@ import pytest
 from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 
-from aeorsync.adapters.aeordb.cycle import DEFER_MS, AeordbContext, run_aeordb_cycle
-from aeorsync.adapters.aeordb.peers import AeordbPeers
-from aeorsync.adapters.aeordb.remote import AeordbDiff
-from aeorsync.adapters.aeordb.state_store import AeordbStateStore
-from aeorsync.adapters.aeordb.states import parse_token
-from aeorsync.cluster.feed import ReaderFilter
-from aeorsync.cluster.peers.records import PeerConnectionRecord
-from aeorsync.cluster.pull.cycle import CycleReport
 from aeorsync.core.versions import Kind
+from aeorsync.node.adapters.aeordb.cycle import DEFER_MS, AeordbContext, run_aeordb_cycle
+from aeorsync.node.adapters.aeordb.peers import AeordbPeers
+from aeorsync.node.adapters.aeordb.remote import AeordbDiff
+from aeorsync.node.adapters.aeordb.state_store import AeordbStateStore
+from aeorsync.node.adapters.aeordb.states import parse_token
+from aeorsync.node.cluster.feed import ReaderFilter
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord
+from aeorsync.node.cluster.pull.cycle import CycleReport
+from aeorsync.node.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.runtime.clock import WallClock
-from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from tests.support.aeordb.fake_node import AeorDB
 from tests.support.cluster.cycles import remove
 from tests.support.storage.repositories import entry_at, files, get, memory_repository, put

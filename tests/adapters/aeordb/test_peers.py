@@ -6,11 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from aeorsync.adapters.aeordb.peers import AeordbSession
-from aeorsync.adapters.aeordb.state_store import AeordbStateStore
-from aeorsync.cluster.connections.status import PeerPresence
 from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
 from aeorsync.core.replication.peer_state import ClockEstimate
+from aeorsync.node.adapters.aeordb.peers import AeordbSession
+from aeorsync.node.adapters.aeordb.state_store import AeordbStateStore
+from aeorsync.node.cluster.connections.status import PeerPresence
 from aeorsync.runtime.clock import WallClock
 from tests.support.timing.loops import run
 

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.adapters.aeordb.state_store import AeordbStateStore
 from aeorsync.errors import CorruptError, UnavailableError
+from aeorsync.node.adapters.aeordb.state_store import AeordbStateStore
 
 
 def test_only_a_damaged_file_is_said_to_be_removable(tmp_path: Path) -> None:

@@ -6,7 +6,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.adapters.aeordb.states import (
+from aeorsync.core.paths import TreePath
+from aeorsync.core.replication.cursors import Cursor, format_hex
+from aeorsync.node.adapters.aeordb.states import (
     AEORDB_CHUNK_SIZE,
     KnownState,
     absolute_target,
@@ -18,8 +20,6 @@ from aeorsync.adapters.aeordb.states import (
     symlink_mark,
     union_vectors,
 )
-from aeorsync.core.paths import TreePath
-from aeorsync.core.replication.cursors import Cursor, format_hex
 
 VECTORS = st.dictionaries(st.integers(1, 5), st.integers(1, 9)).map(
     lambda d: tuple(sorted(d.items()))

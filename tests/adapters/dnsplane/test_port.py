@@ -5,10 +5,10 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from aeorsync.adapters.dnsplane import messages as wire
-from aeorsync.adapters.dnsplane import port
-from aeorsync.adapters.dnsplane.port import Session, token_matches
-from aeorsync.api.state.caller_limits import MemoryBudget
+from aeorsync.node.adapters.dnsplane import messages as wire
+from aeorsync.node.adapters.dnsplane import port
+from aeorsync.node.adapters.dnsplane.port import Session, token_matches
+from aeorsync.node.api.state.caller_limits import MemoryBudget
 
 
 def test_empty_secret_never_matches() -> None:

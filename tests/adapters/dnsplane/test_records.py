@@ -6,17 +6,17 @@ from contextlib import closing
 import msgspec
 import pytest
 
-from aeorsync.adapters.dnsplane.messages import Snapshot
-from aeorsync.adapters.dnsplane.records import (
+from aeorsync.core.paths import parse
+from aeorsync.errors import BadRequestError
+from aeorsync.node.adapters.dnsplane.messages import Snapshot
+from aeorsync.node.adapters.dnsplane.records import (
     FOLDER,
     RecordFiles,
     SnapshotTracker,
     import_snapshot,
 )
-from aeorsync.core.paths import parse
-from aeorsync.errors import BadRequestError
-from aeorsync.storage.changes import operations
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.changes import operations
+from aeorsync.node.storage.repository import Repository
 from tests.support.storage.repositories import entry_at, files, memory_repository, pull, put
 from tests.support.timing.clock import FakeClock
 

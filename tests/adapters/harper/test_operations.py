@@ -7,16 +7,16 @@ import pytest
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from aeorsync.adapters.harper.bodies import DeleteRoutes, GetRoutes, Subscription
-from aeorsync.adapters.harper.operations import (
+from aeorsync.errors import BadRequestError
+from aeorsync.node.adapters.harper.bodies import DeleteRoutes, GetRoutes, Subscription
+from aeorsync.node.adapters.harper.operations import (
     delete_routes,
     get_routes,
     merge_subscriptions,
     to_peer_settings,
     to_subscriptions,
 )
-from aeorsync.cluster.peers.records import Direction
-from aeorsync.errors import BadRequestError
+from aeorsync.node.cluster.peers.records import Direction
 
 DOCS = Subscription(database="dev", table="docs", subscribe=True, publish=True)
 IMAGES = replace(DOCS, table="img")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.adapters.nextcloud import upload_records
+from aeorsync.node.adapters.nextcloud import upload_records
 from tests.support.api.apps import ANDROID, DESKTOP, FILES, UPLOADS, App, approve_app
 
 

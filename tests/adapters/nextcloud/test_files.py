@@ -4,11 +4,11 @@ import random
 
 import pytest
 
-from aeorsync.adapters.nextcloud import file_ids, properties
-from aeorsync.api.dav import changes
 from aeorsync.core.private.layout import MARKER_TYPE
-from aeorsync.storage.tree import move_records
-from aeorsync.storage.tree.views import View
+from aeorsync.node.adapters.nextcloud import file_ids, properties
+from aeorsync.node.api.dav import changes
+from aeorsync.node.storage.tree import move_records
+from aeorsync.node.storage.tree.views import View
 from tests.support.api.apps import ANDROID, DESKTOP, FILES, SEARCH_OF_PHOTOS, UPLOADS, App, rows_of
 from tests.support.api.people import sign_in
 from tests.support.storage.repositories import put

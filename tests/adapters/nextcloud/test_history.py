@@ -5,9 +5,9 @@ from urllib.parse import quote
 
 import pytest
 
-from aeorsync.adapters.nextcloud import history
-from aeorsync.adapters.nextcloud.listings import ListedFiles
 from aeorsync.core.hashing import chunk_id
+from aeorsync.node.adapters.nextcloud import history
+from aeorsync.node.adapters.nextcloud.listings import ListedFiles
 from tests.storage.stores import lose_chunks
 from tests.support.api import private_folders
 from tests.support.api.apps import FILES, App, rows_of

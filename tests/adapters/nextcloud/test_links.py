@@ -8,7 +8,7 @@ from xml.etree.ElementTree import fromstring
 
 import pytest
 
-from aeorsync.api.state.node import PublicLinkSettings
+from aeorsync.node.api.state.node import PublicLinkSettings
 from tests.support.api import private_folders
 from tests.support.api.apps import DESKTOP, App
 from tests.support.api.nodes import run_node_with_client

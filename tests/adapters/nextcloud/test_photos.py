@@ -5,8 +5,8 @@ from unittest.mock import Mock
 import pytest
 from starlette.responses import Response
 
-from aeorsync.adapters.nextcloud import folder_sizes, leaves, photos
-from aeorsync.adapters.nextcloud.listings import ListedFiles
+from aeorsync.node.adapters.nextcloud import folder_sizes, leaves, photos
+from aeorsync.node.adapters.nextcloud.listings import ListedFiles
 from tests.support.api.apps import FILES, SEARCH_OF_PHOTOS, App, approve_app, rows_of
 
 ALL_PHOTOS = SEARCH_OF_PHOTOS.replace(b">2<", b">999<")

@@ -4,7 +4,7 @@ from urllib.parse import urljoin
 
 import pytest
 
-from aeorsync.storage.content.files import FileReader
+from aeorsync.node.storage.content.files import FileReader
 from tests.support.api.apps import FILES, App, approve_app, rows_of
 
 SPACES = 'xmlns:d="DAV:" xmlns:oc="http://owncloud.org/ns" xmlns:nc="http://nextcloud.org/ns"'

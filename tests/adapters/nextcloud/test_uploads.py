@@ -7,8 +7,8 @@ import random
 import pytest
 from blake3 import blake3
 
-from aeorsync.adapters.nextcloud import upload_records
-from aeorsync.storage.content.files import FileReader
+from aeorsync.node.adapters.nextcloud import upload_records
+from aeorsync.node.storage.content.files import FileReader
 from aeorsync.wire import limits
 from tests.support.api.apps import DESKTOP, FILES, UPLOADS, App
 from tests.support.messages import assert_mentions

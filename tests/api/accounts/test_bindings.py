@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from aeorsync.storage.access import bound_rules
-from aeorsync.storage.access.accounts import KEY_SCHEMA
-from aeorsync.storage.access.json_records import RecordStore
+from aeorsync.node.storage.access import bound_rules
+from aeorsync.node.storage.access.accounts import KEY_SCHEMA
+from aeorsync.node.storage.access.json_records import RecordStore
 from tests.support.api.bindings import (
     NONE,
     READ,

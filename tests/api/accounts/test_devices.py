@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from aeorsync.core.auth import api_keys, devices
 from aeorsync.core.auth.access import Op
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
-from aeorsync.storage.access.accounts import DAY_MS, KEY_RETENTION_MS, new_key
+from aeorsync.node.storage.access.accounts import DAY_MS, KEY_RETENTION_MS, new_key
 from tests.support.api.devices import new_grant
 from tests.support.api.invitations import (
     Guest,

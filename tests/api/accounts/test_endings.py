@@ -5,8 +5,8 @@ from structlog.testing import capture_logs
 
 from aeorsync.core.auth import devices
 from aeorsync.core.auth.people import PasswordRecord, merge_passwords
+from aeorsync.node.storage.access.accounts import DAY_MS, KEY_RETENTION_MS
 from aeorsync.runtime.passwords import hash_password
-from aeorsync.storage.access.accounts import DAY_MS, KEY_RETENTION_MS
 from tests.support.api.nodes import client_of
 from tests.support.api.people import PASSWORD, sign_in
 

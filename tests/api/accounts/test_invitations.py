@@ -4,15 +4,15 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.api.accounts import invitations
-from aeorsync.api.accounts.open_invitations import (
+from aeorsync.core.auth.api_keys import KeyRule
+from aeorsync.core.auth.fingerprints import fingerprint
+from aeorsync.node.api.accounts import invitations
+from aeorsync.node.api.accounts.open_invitations import (
     LIFETIME_S,
     MAX_CODES_PER_KEY,
     MAX_WRONG_ATTEMPTS,
     RETRY_WINDOW_S,
 )
-from aeorsync.core.auth.api_keys import KeyRule
-from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.runtime import blocking
 from tests.support.api.invitations import Guest, invite, invite_and_accept
 from tests.support.api.nodes import NodeClient, Start
@@ -203,7 +203,7 @@ def test_exchanges_of_one_address_are_limited(few_tries: NodeClient) -> None:
 
 
 def test_too_many_exchanges_for_one_code_evict_the_oldest(call: NodeClient) -> None:
-    with patch("aeorsync.api.accounts.open_invitations._MAX_EXCHANGES", 2):
+    with patch("aeorsync.node.api.accounts.open_invitations._MAX_EXCHANGES", 2):
         text = invite(call, path="/notes")["code"]
     oldest, second, _ = (Guest(call, text) for _ in range(3))
     assert (oldest.redeem().json()["code"], second.accept_invitation()["label"]) == (

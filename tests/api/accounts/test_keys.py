@@ -7,8 +7,8 @@ import pytest
 
 from aeorsync.core.auth.api_keys import MAX_RECORD
 from aeorsync.core.auth.tokens import ROOT
-from aeorsync.storage.access import accounts
-from aeorsync.storage.access.accounts import Accounts, new_root_key
+from aeorsync.node.storage.access import accounts
+from aeorsync.node.storage.access.accounts import Accounts, new_root_key
 from tests.api.api_requests import advance_clock, assert_no_commits
 from tests.support.api.nodes import NodeClient
 from tests.support.seeded import seeded_uuid
@@ -228,7 +228,7 @@ def test_restricted_key_sees_only_itself_and_its_derived_keys(
 def test_number_of_keys_per_user_or_restricted_root_key_is_limited(
     call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("aeorsync.storage.access.accounts.MAX_KEYS", 3)
+    monkeypatch.setattr("aeorsync.node.storage.access.accounts.MAX_KEYS", 3)
     users = create_key(call, user_id=create_user(call, rules=READ))
     for _ in range(2):
         create_key(call, users["key"])

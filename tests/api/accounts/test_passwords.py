@@ -5,9 +5,9 @@ import threading
 
 import pytest
 
-from aeorsync.api.state.attempts import MAX_WAITING_HASHES, PasswordHasher, PersonPasswords
 from aeorsync.core.auth.people import PasswordRecord, merge_passwords
 from aeorsync.errors import OverloadedError, RateLimitedError
+from aeorsync.node.api.state.attempts import MAX_WAITING_HASHES, PasswordHasher, PersonPasswords
 from aeorsync.runtime import passwords
 from tests.support.api.nodes import client_of
 from tests.support.api.people import PASSWORD, sign_in

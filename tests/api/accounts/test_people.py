@@ -290,6 +290,6 @@ def test_a_link_made_before_0_5_does_not_start_to_name_its_maker(call, ada):
         fields.pop("shows_sender", None)
         return PublicLink(**fields)
 
-    with patch("aeorsync.api.accounts.public_links.PublicLink", as_older_node):
+    with patch("aeorsync.node.api.accounts.public_links.PublicLink", as_older_node):
         link = make_link(ada, "/ada/trip")
     assert request_as_visitor(call, link, JSON).json()["sender"] is None

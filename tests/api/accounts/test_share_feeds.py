@@ -139,7 +139,7 @@ def test_listing_keys_reads_and_follows_only_what_has_changed(ada: Login) -> Non
     assert ada.can_write("/Ada/Recipes/bread")
     with (
         patch.object(accounts.keys, "merge_versions", side_effect=AssertionError),
-        patch("aeorsync.storage.tree.items.locate", side_effect=AssertionError),
+        patch("aeorsync.node.storage.tree.items.locate", side_effect=AssertionError),
     ):
         assert accounts.all() == before
     stale = next(record for record in before if record.folder == "/Ada/Recipes")

@@ -2,9 +2,9 @@
 
 import pytest
 
-from aeorsync.storage.access import bound_rules, spared_folders
-from aeorsync.storage.access.accounts import KEY_SCHEMA
-from aeorsync.storage.access.json_records import RecordStore
+from aeorsync.node.storage.access import bound_rules, spared_folders
+from aeorsync.node.storage.access.accounts import KEY_SCHEMA
+from aeorsync.node.storage.access.json_records import RecordStore
 from tests.support.api.bindings import (
     NONE,
     READ,

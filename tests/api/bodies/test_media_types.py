@@ -6,8 +6,8 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from aeorsync.api.bodies.media_types import HEAD_SIZE, UNKNOWN, content_type, to_header_value
 from aeorsync.errors import BadRequestError
+from aeorsync.node.api.bodies.media_types import HEAD_SIZE, UNKNOWN, content_type, to_header_value
 
 STRING = b"text/plain;charset=UTF-8"
 """The content type that a browser sends for every string body."""

@@ -10,13 +10,13 @@ import msgspec
 import pytest
 from starlette.types import Message
 
-from aeorsync.api.bodies import streaming
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import CorruptError
-from aeorsync.storage.content.files import LostChunkError
-from aeorsync.storage.repository import Repository
+from aeorsync.node.api.bodies import streaming
+from aeorsync.node.storage.content.files import LostChunkError
+from aeorsync.node.storage.repository import Repository
 from aeorsync.wire.framing import Decoder, Kind, parse_chunk
 from aeorsync.wire.sync import CHUNKS_HEADER, FRAMES_TYPE, IDS_TYPE
 from tests.api.api_requests import status_and_code

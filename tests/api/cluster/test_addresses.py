@@ -5,13 +5,13 @@ from typing import Any
 
 import pytest
 
-from aeorsync.api.state.own_addresses import OwnAddresses
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.paths import join
-from aeorsync.storage.records.added_addresses import ADDED_ADDRESSES, MAX_ADDED_PER_NODE
-from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.node_metadata import NODES
-from aeorsync.storage.records.record_cache import put_record
+from aeorsync.node.api.state.own_addresses import OwnAddresses
+from aeorsync.node.storage.records.added_addresses import ADDED_ADDRESSES, MAX_ADDED_PER_NODE
+from aeorsync.node.storage.records.members import Members
+from aeorsync.node.storage.records.node_metadata import NODES
+from aeorsync.node.storage.records.record_cache import put_record
 from aeorsync.wire.addresses import MAX_ADDRESSES
 from tests.support.api.nodes import NodeClient, Start, client_of
 

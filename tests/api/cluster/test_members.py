@@ -69,7 +69,7 @@ def test_a_node_whose_certificate_was_revoked_is_refused_until_it_has_a_new_key(
 def test_clone_of_a_running_node_is_refused(
     call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("aeorsync.cluster.members.roster.LATE_REQUEST_GRACE_S", -1.0)
+    monkeypatch.setattr("aeorsync.node.cluster.members.roster.LATE_REQUEST_GRACE_S", -1.0)
     replies = [call_as_node(call, {RUN_HEADER: run}) for run in ("a1", "b2", "a1", "b2", "a1")]
     assert [reply.status_code for reply in replies] == [200, 200, 200, 403, 200]
     assert replies[3].json()["code"] == "TWIN"

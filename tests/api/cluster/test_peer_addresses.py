@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 import aeorsync
-from aeorsync.cluster.peers.records import RemovalSide
-from aeorsync.cluster.rotation.cleanup import LOST_ADDRESSES
 from aeorsync.core.auth.tokens import SYNC_SCOPE
-from aeorsync.storage.records.node_metadata import NodeMetadata
+from aeorsync.node.cluster.peers.records import RemovalSide
+from aeorsync.node.cluster.rotation.cleanup import LOST_ADDRESSES
+from aeorsync.node.storage.records.node_metadata import NodeMetadata
 from aeorsync.wire.headers import CALLER_URL_HEADER, FROM_HEADER
 from tests.cluster.pairs import Network
 from tests.support.api.people import sign_in

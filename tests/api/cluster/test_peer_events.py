@@ -7,13 +7,13 @@ from functools import partial
 import pytest
 from blake3 import blake3
 
-from aeorsync.api.web import sse
-from aeorsync.cluster.feed import has_relevant_changes
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.replication.cursors import parse_cursor
+from aeorsync.node.api.web import sse
+from aeorsync.node.cluster.feed import has_relevant_changes
+from aeorsync.node.storage.commit.writer import Committed
+from aeorsync.node.storage.store.base import Change, Head
 from aeorsync.runtime.concurrency.bus import Batch
-from aeorsync.storage.commit.writer import Committed
-from aeorsync.storage.store.base import Change, Head
 from aeorsync.wire.headers import FROM_HEADER, RUN_HEADER
 from aeorsync.wire.peers import SyncAcknowledgement
 from tests.api.streams import ServedNode
@@ -201,7 +201,7 @@ async def request_status(there: ServedNode, run: str) -> int:
 def checks_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """Check a stream's caller at each wakeup, and allow no time for late requests."""
     monkeypatch.setattr(sse, "ACCESS_CHECK_INTERVAL_S", -2.0)
-    monkeypatch.setattr("aeorsync.cluster.members.roster.LATE_REQUEST_GRACE_S", -1.0)
+    monkeypatch.setattr("aeorsync.node.cluster.members.roster.LATE_REQUEST_GRACE_S", -1.0)
 
 
 @pytest.mark.usefixtures("checks_at_once")

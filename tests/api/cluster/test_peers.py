@@ -9,19 +9,19 @@ import httpx
 import msgspec
 import pytest
 
-from aeorsync.cluster.members.absence import MissedDeletionGuard
-from aeorsync.cluster.on_demand import TriggerReport
-from aeorsync.cluster.peers.records import (
+from aeorsync.core.addresses import parse_address
+from aeorsync.core.auth.tokens import SYNC_SCOPE
+from aeorsync.errors import NotFoundError
+from aeorsync.node.cluster.members.absence import MissedDeletionGuard
+from aeorsync.node.cluster.on_demand import TriggerReport
+from aeorsync.node.cluster.peers.records import (
     Direction,
     PeerConnectionRemoval,
     PeerState,
     SyncStatus,
     parse_peer_settings,
 )
-from aeorsync.cluster.push_receiver import PushPolicy
-from aeorsync.core.addresses import parse_address
-from aeorsync.core.auth.tokens import SYNC_SCOPE
-from aeorsync.errors import NotFoundError
+from aeorsync.node.cluster.push_receiver import PushPolicy
 from aeorsync.wire.brief import BriefClock
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.headers import CALLER_URL_HEADER

@@ -8,11 +8,11 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from aeorsync.cluster.overtaking.offers import OvertakingReceiver
-from aeorsync.cluster.push_receiver import PushPolicy, PushReceiver
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.hlc import MAX_AHEAD_MS, make_stamp
 from aeorsync.core.versions import Content, Entry, Kind, Version, encode_entry, pack_references
+from aeorsync.node.cluster.overtaking.offers import OvertakingReceiver
+from aeorsync.node.cluster.push_receiver import PushPolicy, PushReceiver
 from aeorsync.wire import limits
 from aeorsync.wire.framing import Codec, encode, encode_chunk
 from aeorsync.wire.framing import Kind as Frame

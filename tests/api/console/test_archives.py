@@ -5,13 +5,13 @@ import zipfile
 
 import pytest
 
-from aeorsync.api.console.download_selections import (
+from aeorsync.errors import OverloadedError
+from aeorsync.node.api.console.download_selections import (
     LIFETIME_S,
     MAX_BYTES_PER_CALLER,
     MAX_TOTAL_BYTES,
     DownloadSelections,
 )
-from aeorsync.errors import OverloadedError
 from tests.support.api.nodes import NodeClient
 from tests.support.storage.repositories import put_many
 

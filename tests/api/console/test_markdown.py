@@ -4,10 +4,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from aeorsync.api.console import markdown as route
-from aeorsync.api.console import markdown_parser
-from aeorsync.api.state.caller_limits import MemoryBudget
 from aeorsync.errors import OverloadedError, TooLargeError
+from aeorsync.node.api.console import markdown as route
+from aeorsync.node.api.console import markdown_parser
+from aeorsync.node.api.state.caller_limits import MemoryBudget
 from aeorsync.wire.markdown import MarkdownElement
 from tests.support.api.nodes import NodeClient
 

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.api.app import App
-from aeorsync.api.console import pages
-from aeorsync.api.web.startup_gate import StartupGate
-from aeorsync.server.endpoints import ENDPOINTS, endpoints
+from aeorsync.node.api.app import App
+from aeorsync.node.api.console import pages
+from aeorsync.node.api.web.startup_gate import StartupGate
+from aeorsync.node.server.endpoints import ENDPOINTS, endpoints
 from tests.support.api.nodes import PAGES, NodeClient, client_of
 from tests.support.timing.clock import FakeClock
 

@@ -3,8 +3,8 @@
 import httpx
 import pytest
 
-from aeorsync.api.state.sign_in_links import LIFETIME_S, MAX_LINKS_PER_KEY, SignInLinks
 from aeorsync.core.auth.api_keys import KeyRule
+from aeorsync.node.api.state.sign_in_links import LIFETIME_S, MAX_LINKS_PER_KEY, SignInLinks
 from tests.support.api.nodes import NodeClient
 from tests.support.seeded import seeded_uuid
 

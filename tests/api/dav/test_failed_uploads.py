@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from aeorsync.api.dav import failed_uploads
+from aeorsync.node.api.dav import failed_uploads
 from tests.api.api_requests import put
 from tests.support.api.dav import LOCK_BODY, Dav
 from tests.support.api.nodes import NodeClient

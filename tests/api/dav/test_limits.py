@@ -13,9 +13,9 @@ from unittest.mock import patch
 import msgspec
 import pytest
 
-from aeorsync.api.dav import dead_properties, propfind
-from aeorsync.api.state import caller_limits
 from aeorsync.core.paths import TreePath
+from aeorsync.node.api.dav import dead_properties, propfind
+from aeorsync.node.api.state import caller_limits
 from aeorsync.wire.limits import KIB, MIB
 from tests.api.api_requests import put, put_files
 from tests.support.api.dav import (

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.api.dav import locks
+from aeorsync.node.api.dav import locks
 from tests.api.api_requests import advance_clock, put, put_files
 from tests.support.api.dav import DAV, LOCK_BODY, Dav, properties_by_path
 from tests.support.api.nodes import EACH_STORE, NodeClient, run_node_with_client

@@ -5,8 +5,8 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.api.dav import changes, dead_properties
 from aeorsync.core.versions import Kind
+from aeorsync.node.api.dav import changes, dead_properties
 from tests.api.api_requests import put
 from tests.api.conflict_requests import conflict_paths
 from tests.support.api.dav import (

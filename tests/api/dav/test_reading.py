@@ -4,9 +4,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from aeorsync.api.app import API_ENDPOINTS, App
-from aeorsync.api.dav import propfind
-from aeorsync.api.web.startup_gate import StartupGate
+from aeorsync.node.api.app import API_ENDPOINTS, App
+from aeorsync.node.api.dav import propfind
+from aeorsync.node.api.web.startup_gate import StartupGate
 from aeorsync.runtime.clock import SystemClock
 from tests.api.api_requests import basic_auth_header, put, put_files, put_symlink
 from tests.server.site import serving, statuses

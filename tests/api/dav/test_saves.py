@@ -6,11 +6,11 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from aeorsync.api.dav.saves import REREAD_WINDOW_MS, SAVE_WINDOW_MS, ClientReads
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import decode_entry
-from aeorsync.storage.records.dav_reads import digest, parse_slot
-from aeorsync.storage.tree.snapshot_records import DAV_READS
+from aeorsync.node.api.dav.saves import REREAD_WINDOW_MS, SAVE_WINDOW_MS, ClientReads
+from aeorsync.node.storage.records.dav_reads import digest, parse_slot
+from aeorsync.node.storage.tree.snapshot_records import DAV_READS
 from tests.api.api_requests import listed_paths, put
 from tests.api.conflict_requests import conflict_paths
 from tests.support.api.dav import LOCK_BODY, Dav

@@ -8,10 +8,10 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.api.state.caller_limits import MAX_CONCURRENT_WALKS, MemoryBudget
 from aeorsync.core.paths import TreePath, parse
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.commit.draft import Draft
+from aeorsync.node.api.state.caller_limits import MAX_CONCURRENT_WALKS, MemoryBudget
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.commit.draft import Draft
 from aeorsync.wire.limits import MIB
 from tests.support.api.batches import statuses
 from tests.support.api.nodes import NodeClient

@@ -9,13 +9,13 @@ from urllib.parse import unquote
 
 import pytest
 
-from aeorsync.api.bodies import streaming
-from aeorsync.api.files import downloads
 from aeorsync.core.hashing import chunk_id
-from aeorsync.storage.content import files
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.store.packs import Location, Packs
+from aeorsync.node.api.bodies import streaming
+from aeorsync.node.api.files import downloads
+from aeorsync.node.storage.content import files
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.embedded import EmbeddedStore
+from aeorsync.node.storage.store.packs import Location, Packs
 from tests.api.api_requests import listed_paths, put, put_symlink, status_and_code
 from tests.support.api.nodes import NodeClient
 

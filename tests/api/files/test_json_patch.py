@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from httpx import Response
 
-from aeorsync.api.files import json_patch
+from aeorsync.node.api.files import json_patch
 from aeorsync.wire import limits
 from tests.api.api_requests import put
 from tests.support.api.nodes import NodeClient

@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.api.files import listing
-from aeorsync.api.files.listing import NameFilter
 from aeorsync.core import paths
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.hashing import symlink_identity
+from aeorsync.node.api.files import listing
+from aeorsync.node.api.files.listing import NameFilter
 from aeorsync.wire.limits import MIB
 from tests.api.api_requests import (
     listed_paths,

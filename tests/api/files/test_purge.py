@@ -4,11 +4,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from aeorsync.api.files.purge import _node_purge_state
 from aeorsync.core.hashing import chunk_id
-from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.purging import PurgeWorker
-from aeorsync.storage.records.node_metadata import NodeMetadata
+from aeorsync.node.api.files.purge import _node_purge_state
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
+from aeorsync.node.storage.maintenance.purging import PurgeWorker
+from aeorsync.node.storage.records.node_metadata import NodeMetadata
 from tests.api.api_requests import put, snapshot
 from tests.support.api.nodes import EACH_STORE, NodeClient
 

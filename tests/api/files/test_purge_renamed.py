@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.purging import PurgeWorker
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
+from aeorsync.node.storage.maintenance.purging import PurgeWorker
 from tests.support.api.nodes import NodeClient
 from tests.support.api.versions import move, read_earlier_versions, write
 

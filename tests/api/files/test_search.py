@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.core.auth.api_keys import KeyRule
-from aeorsync.search import finder
+from aeorsync.node.search import finder
 from tests.support.api.nodes import NodeClient
 from tests.support.api.search import Searcher, _in_this_process, node
 from tests.support.seeded import seeded_uuid
@@ -143,7 +143,7 @@ def test_each_unreadable_file_is_listed_with_a_readable_reason(
     def read_text(*_: object) -> str:
         raise MemoryError
 
-    monkeypatch.setattr("aeorsync.search.index.read_text", read_text)
+    monkeypatch.setattr("aeorsync.node.search.index.read_text", read_text)
     node.put("/a.odt", "/b.odt", "/c.odt", text="equal")
     node.find("word")
     told = [(failure.path, failure.reason) for failure in node.search.state().failures]

@@ -5,9 +5,9 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.api.files import summary
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.private import layout
+from aeorsync.node.api.files import summary
 from tests.api.api_requests import put, put_symlink, snapshot, status_and_code
 from tests.support.api.nodes import NodeClient
 

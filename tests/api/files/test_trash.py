@@ -4,14 +4,14 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.api.bodies import streaming
-from aeorsync.api.files import trash
 from aeorsync.core import paths
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.private import layout
 from aeorsync.errors import CorruptError
+from aeorsync.node.api.bodies import streaming
+from aeorsync.node.api.files import trash
+from aeorsync.node.storage.changes import operations
 from aeorsync.runtime import blocking
-from aeorsync.storage.changes import operations
 from tests.api.api_requests import (
     advance_clock,
     assert_no_commits,

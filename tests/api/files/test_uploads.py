@@ -11,10 +11,10 @@ import pytest
 from blake3 import blake3
 from starlette.types import Message
 
-from aeorsync.api.files.uploads import MAX_SMALL_BODY, PIECE_SIZE
-from aeorsync.api.state import caller_limits
 from aeorsync.core import etags
 from aeorsync.core.hashing import chunk_id, file_identity
+from aeorsync.node.api.files.uploads import MAX_SMALL_BODY, PIECE_SIZE
+from aeorsync.node.api.state import caller_limits
 from aeorsync.wire import limits
 from tests.api.api_requests import assert_no_commits, listed_paths, put, status_and_code
 from tests.support.api.nodes import NodeClient

@@ -13,9 +13,9 @@ from httpx import Response
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.api.files.zip_download import TopLevelNames, safe_name
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import BadRequestError, NotFoundError
+from aeorsync.node.api.files.zip_download import TopLevelNames, safe_name
 from aeorsync.wire import limits
 from aeorsync.wire.headers import format_attachment
 from tests.api.api_requests import corrupt_pack, put, put_files, put_symlink, snapshot

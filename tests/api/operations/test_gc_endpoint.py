@@ -2,7 +2,7 @@
 
 import time
 
-from aeorsync.storage.maintenance.collector import GRACE_MS
+from aeorsync.node.storage.maintenance.collector import GRACE_MS
 from tests.support.api.nodes import EACH_STORE, NodeClient
 from tests.support.storage.no_history import keep_no_versions
 

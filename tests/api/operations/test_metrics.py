@@ -12,16 +12,16 @@ from msgspec.structs import replace
 from prometheus_client.parser import text_string_to_metric_families
 
 from aeorsync import __version__
-from aeorsync.api.attention import node_entries
-from aeorsync.api.state.counters import SIZES_CACHE_S, Counters
-from aeorsync.cluster.acknowledgements.guarantees import PeerLag
-from aeorsync.cluster.peers.records import PeerState, SyncStatus
-from aeorsync.cluster.peers.sync_stats import CycleTotals, SyncStats
-from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.replication.failure_detector import Presence
-from aeorsync.storage.records.sync_history import SyncHistory
-from aeorsync.storage.store.base import StoreSizes
+from aeorsync.node.api.attention import node_entries
+from aeorsync.node.api.state.counters import SIZES_CACHE_S, Counters
+from aeorsync.node.cluster.acknowledgements.guarantees import PeerLag
+from aeorsync.node.cluster.peers.records import PeerState, SyncStatus
+from aeorsync.node.cluster.peers.sync_stats import CycleTotals, SyncStats
+from aeorsync.node.cluster.placement.rebalancer import Moves
+from aeorsync.node.storage.records.sync_history import SyncHistory
+from aeorsync.node.storage.store.base import StoreSizes
 from aeorsync.wire.attention import AttentionItem
 from tests.api.streams import ServedNode
 from tests.support.api.nodes import NodeClient, StandaloneMember, Start

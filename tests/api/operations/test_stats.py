@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock, patch
 import pytest
 
 from aeorsync.core.auth.api_keys import KeyRule
-from aeorsync.storage.store.base import BEFORE_ALL
+from aeorsync.node.storage.store.base import BEFORE_ALL
 from tests.support.api.nodes import NodeClient
 from tests.support.seeded import seeded_uuid
 from tests.support.timing.loops import until

@@ -9,20 +9,20 @@ from unittest.mock import AsyncMock, Mock, patch
 import msgspec
 import pytest
 
-from aeorsync.api.operations import jobs
-from aeorsync.api.operations.jobs import make_task_runner, open_task_queue
 from aeorsync.errors import DiskFullError
-from aeorsync.runtime import resources
-from aeorsync.runtime.concurrency.supervisor import Supervisor
-from aeorsync.server.background import (
+from aeorsync.node.api.operations import jobs
+from aeorsync.node.api.operations.jobs import make_task_runner, open_task_queue
+from aeorsync.node.server.background import (
     GC_DISK_FULL_SCHEDULE_ID,
     GC_OVERDUE_SCHEDULE_ID,
     due_schedule_items,
     scheduler_loop,
 )
-from aeorsync.storage.maintenance.collector import GRACE_MS
-from aeorsync.storage.records import tasks
-from aeorsync.storage.records.tasks import CronItem, TaskStore
+from aeorsync.node.storage.maintenance.collector import GRACE_MS
+from aeorsync.node.storage.records import tasks
+from aeorsync.node.storage.records.tasks import CronItem, TaskStore
+from aeorsync.runtime import resources
+from aeorsync.runtime.concurrency.supervisor import Supervisor
 from tests.support.api.nodes import NodeClient
 from tests.support.storage.no_history import keep_no_versions
 from tests.support.timing.loops import until

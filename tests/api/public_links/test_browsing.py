@@ -8,10 +8,10 @@ from uuid import UUID
 
 import pytest
 
-from aeorsync.api.state.node import PublicLinkSettings
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.paths import parse
-from aeorsync.storage.changes.operations import FileState, put_file
+from aeorsync.node.api.state.node import PublicLinkSettings
+from aeorsync.node.storage.changes.operations import FileState, put_file
 from tests.api.api_requests import (
     advance_clock,
     assert_no_commits,
@@ -318,7 +318,7 @@ def test_invalid_request_creates_no_link(call: NodeClient) -> None:
 def test_revoked_links_do_not_count_toward_the_key_limit(
     call: NodeClient, share: CreateLink, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("aeorsync.storage.access.accounts.MAX_KEYS", 3)
+    monkeypatch.setattr("aeorsync.node.storage.access.accounts.MAX_KEYS", 3)
     put(call, "/docs/a")
     key = create_reader_key(call)["key"]
     for _ in range(5):

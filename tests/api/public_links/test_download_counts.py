@@ -9,9 +9,9 @@ import pytest
 from httpx import AsyncClient
 from structlog.testing import capture_logs
 
-from aeorsync.api.state.link_usage import LinkUsageBuffer
 from aeorsync.errors import DiskFullError
-from aeorsync.storage.access.public_links import LinkUsage, PublicLinks
+from aeorsync.node.api.state.link_usage import LinkUsageBuffer
+from aeorsync.node.storage.access.public_links import LinkUsage, PublicLinks
 from tests.api.api_requests import advance_clock, put
 from tests.api.streams import NO_TRUST, serve_node
 from tests.support.api.nodes import NodeClient
@@ -73,7 +73,7 @@ def test_view_is_stored_after_other_nodes_exceeded_the_download_limit(
     assert key is not None
     request_as_visitor(call, url, JSON)
     with monkeypatch.context() as patch:
-        patch.setattr("aeorsync.storage.access.public_links.check_link_limits", mock.Mock())
+        patch.setattr("aeorsync.node.storage.access.public_links.check_link_limits", mock.Mock())
         links.commit_usage(key, 99, LinkUsage(downloads=2)).result(30)
     call.run(node.limits.link_usage.flush(node.record_link_use))
     assert links.total_usage(key.key_id).last_used_at > 0

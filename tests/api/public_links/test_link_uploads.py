@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from aeorsync.core.paths import TreePath
-from aeorsync.storage.access.public_links import LinkUsage
-from aeorsync.storage.changes.operations import delete
+from aeorsync.node.storage.access.public_links import LinkUsage
+from aeorsync.node.storage.changes.operations import delete
 from tests.api.api_requests import put
 from tests.support.api.nodes import NodeClient
 from tests.support.api.public_links import (

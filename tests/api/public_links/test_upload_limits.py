@@ -6,8 +6,8 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.maintenance.collector import GRACE_MS
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.maintenance.collector import GRACE_MS
 from aeorsync.wire.limits import MIB
 from tests.support.api.nodes import NodeClient
 from tests.support.api.public_links import CreateLink, request_as_visitor

@@ -12,14 +12,14 @@ from typing import Any
 import msgspec
 import pytest
 
-from aeorsync.api.queries import live
-from aeorsync.api.queries.matching import FileQuery, QueryRequest
-from aeorsync.api.web import sse
 from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import AeorError
-from aeorsync.storage.changes import operations
+from aeorsync.node.api.queries import live
+from aeorsync.node.api.queries.matching import FileQuery, QueryRequest
+from aeorsync.node.api.web import sse
+from aeorsync.node.storage.changes import operations
 from tests.api.streams import Event, ServedNode, Stream, serve_node
 from tests.support.api.nodes import NodeClient, RunningNode, running
 from tests.support.storage.repositories import memory_repository, pull, put, put_many

@@ -6,8 +6,8 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.api.queries import queries
-from aeorsync.storage.tree.views import View
+from aeorsync.node.api.queries import queries
+from aeorsync.node.storage.tree.views import View
 from tests.api.api_requests import pages, put, put_symlink, snapshot
 from tests.support.api.nodes import NodeClient
 

@@ -4,10 +4,10 @@ from uuid import UUID
 
 import pytest
 
-from aeorsync.api.request import authenticator as auth
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SYNC_SCOPE
+from aeorsync.node.api.request import authenticator as auth
 from tests.api.api_requests import advance_clock, put, status_and_code
 from tests.support.api.nodes import NodeClient, Start
 from tests.support.seeded import seeded_uuid

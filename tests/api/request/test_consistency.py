@@ -10,11 +10,11 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from aeorsync.api.request.consistency import read_consistency
-from aeorsync.api.web.endpoint import Call
-from aeorsync.cluster.acknowledgements.guarantees import ConsistencySettings
 from aeorsync.core.replication.cursors import Cursor, format_cursor
-from aeorsync.storage.records.members import Members
+from aeorsync.node.api.request.consistency import read_consistency
+from aeorsync.node.api.web.endpoint import Call
+from aeorsync.node.cluster.acknowledgements.guarantees import ConsistencySettings
+from aeorsync.node.storage.records.members import Members
 from aeorsync.wire.peers import SyncAcknowledgement, VotingStatus
 from tests.api.api_requests import assert_no_commits, put, status_and_code
 from tests.support.api.nodes import NodeClient

@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.api.request.credentials import MAX_HOSTS, record_host
+from aeorsync.node.api.request.credentials import MAX_HOSTS, record_host
 from aeorsync.runtime.redact import redact
 from aeorsync.wire import limits
 from tests.api.api_requests import basic_auth_header

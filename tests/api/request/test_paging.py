@@ -7,8 +7,8 @@ from urllib.parse import quote
 
 import pytest
 
-from aeorsync.api.files import listing
 from aeorsync.core.auth.api_keys import read_rules
+from aeorsync.node.api.files import listing
 from tests.api.api_requests import listed_paths, pages, snapshot
 from tests.api.conflict_requests import create_conflict
 from tests.support.api.nodes import NodeClient

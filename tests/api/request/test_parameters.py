@@ -9,11 +9,11 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from aeorsync.api.request.authenticator import query_token
-from aeorsync.api.web.openapi import build_document
-from aeorsync.api.web.query import Query
 from aeorsync.errors import BadRequestError
-from aeorsync.server.endpoints import ENDPOINTS
+from aeorsync.node.api.request.authenticator import query_token
+from aeorsync.node.api.web.openapi import build_document
+from aeorsync.node.api.web.query import Query
+from aeorsync.node.server.endpoints import ENDPOINTS
 from aeorsync.wire.headers import FROM_HEADER
 from tests.api.access_harness import AccessHarness
 from tests.support.api.access_matrix import ROWS, fill

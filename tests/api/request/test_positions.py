@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.api.request.positions import FeedPosition, FeedPositions
 from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.core.replication.cursors import Cursor, Phase
+from aeorsync.node.api.request.positions import FeedPosition, FeedPositions
 
 SECRET = b"s" * 32
 RULES = Access.from_rule_lists([[("/a/**", "-r--l---")]])

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from aeorsync.core.auth.tokens import SYNC_SCOPE
-from aeorsync.storage.snapshots.revisions import ForkRevision, Revision
-from aeorsync.storage.snapshots.snapshots import forks
+from aeorsync.node.storage.snapshots.revisions import ForkRevision, Revision
+from aeorsync.node.storage.snapshots.snapshots import forks
 from tests.api.api_requests import listed_paths, put, snapshot
 from tests.support.api.fork_requests import CHANGES, READS
 from tests.support.api.nodes import NodeClient

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.storage.transfer.archive import MAGIC
+from aeorsync.node.storage.transfer.archive import MAGIC
 from tests.api.api_requests import put, snapshot
 from tests.support.api.nodes import NodeClient, Start
 

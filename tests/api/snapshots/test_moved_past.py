@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from aeorsync.storage.snapshots.whereabouts import Whereabouts
+from aeorsync.node.storage.snapshots.whereabouts import Whereabouts
 from tests.support.api.bindings import NONE, WRITE, Holder, delete, move, now, put
 from tests.support.api.nodes import NodeClient
 from tests.support.storage.repositories import put_many

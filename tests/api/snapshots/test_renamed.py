@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from aeorsync.storage.changes import moves
+from aeorsync.node.storage.changes import moves
 from tests.api.streams import ServedNode
 from tests.support.api.nodes import NodeClient
 from tests.support.api.versions import move, read_earlier_versions, write

@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
-from aeorsync.api.request import revision
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import SYSTEM
-from aeorsync.storage.snapshots.revisions import PastRevision
+from aeorsync.node.api.request import revision
+from aeorsync.node.storage.snapshots.revisions import PastRevision
 from tests.api.api_requests import advance_clock, put, put_symlink, snapshot
 from tests.api.conflict_requests import create_conflict, get_conflict
 from tests.storage.stores import lose_chunks

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from aeorsync.api.snapshots import restores
 from aeorsync.cli.files.history import history_lines
 from aeorsync.core.hashing import chunk_id
+from aeorsync.node.api.snapshots import restores
 from tests.api.api_requests import advance_clock, listed_paths, pages, put, snapshot
 from tests.storage.stores import lose_chunks
 from tests.support.api.nodes import NodeClient

@@ -11,8 +11,10 @@ import pytest
 from starlette.requests import ClientDisconnect
 from starlette.types import Message
 
-from aeorsync.api.state.attempts import LinkPasswords, PasswordHasher, RateLimit
-from aeorsync.api.state.caller_limits import (
+from aeorsync.core.auth.access import EVERYTHING, Access
+from aeorsync.errors import OverloadedError, RateLimitedError
+from aeorsync.node.api.state.attempts import LinkPasswords, PasswordHasher, RateLimit
+from aeorsync.node.api.state.caller_limits import (
     MAX_CONCURRENT_WALKS,
     MAX_WALKING_CALLERS,
     MAX_WALKS_PER_CALLER,
@@ -21,8 +23,6 @@ from aeorsync.api.state.caller_limits import (
     WalkLimit,
     estimate_parsed_size,
 )
-from aeorsync.core.auth.access import EVERYTHING, Access
-from aeorsync.errors import OverloadedError, RateLimitedError
 from aeorsync.runtime import passwords
 from aeorsync.runtime.blocking import raise_if_cancelled
 from tests.support.messages import assert_mentions

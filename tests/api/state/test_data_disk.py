@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.api.cluster import status
-from aeorsync.api.state.data_disk import disk_status, disk_used_fraction
+from aeorsync.node.api.cluster import status
+from aeorsync.node.api.state.data_disk import disk_status, disk_used_fraction
 from tests.support.api.nodes import NodeClient
 from tests.support.disks.mounts import mounted
 

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from aeorsync.storage.access.accounts import Accounts
+from aeorsync.node.storage.access.accounts import Accounts
 from tests.support.api.nodes import NodeClient
 from tests.support.storage.repositories import entry_at
 

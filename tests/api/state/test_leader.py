@@ -3,8 +3,8 @@
 import asyncio
 import threading
 
-from aeorsync.api.state.leader import LeaderTracker
 from aeorsync.errors import UnavailableError
+from aeorsync.node.api.state.leader import LeaderTracker
 
 
 async def test_waiters_share_one_failed_query_to_an_unavailable_store() -> None:

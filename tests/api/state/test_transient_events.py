@@ -2,7 +2,7 @@
 
 import pytest
 
-from aeorsync.api.web import sse
+from aeorsync.node.api.web import sse
 from tests.api.streams import ServedNode
 
 

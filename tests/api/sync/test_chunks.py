@@ -8,17 +8,17 @@ from unittest.mock import AsyncMock, patch
 import msgspec
 import pytest
 
-from aeorsync.api.sync import chunks
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import parse, to_key
 from aeorsync.errors import UnavailableError
-from aeorsync.storage.changes import operations
-from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.droppable_files import DroppableFiles, file_digest
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import unpack
-from aeorsync.storage.transfer.deltas import apply_deltas
+from aeorsync.node.api.sync import chunks
+from aeorsync.node.storage.changes import operations
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
+from aeorsync.node.storage.maintenance.droppable_files import DroppableFiles, file_digest
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.compression import unpack
+from aeorsync.node.storage.transfer.deltas import apply_deltas
 from aeorsync.wire import framing
 from aeorsync.wire.deltas import WANTS_TYPE, Delta, encode_wants, parse_delta
 from aeorsync.wire.framing import Chunk, Kind
@@ -63,7 +63,7 @@ def test_frames_carry_chunks_as_stored_and_name_the_missing(common: NodeClient) 
     assert (sent, missing) == ([(two, b"two" * 1000), (one, b"one")], [UNKNOWN])
     assert fetch_chunks_framed(common, []) == ([], [])
     strangers = [chunk_id(b"no %d" % number) for number in range(10)]
-    with patch("aeorsync.api.sync.chunks._MAX_IDS_PER_FRAME", 3):
+    with patch("aeorsync.node.api.sync.chunks._MAX_IDS_PER_FRAME", 3):
         assert fetch_chunks_framed(common, strangers)[1] == strangers
 
 
@@ -103,7 +103,7 @@ def test_oversized_json_response_is_refused_before_it_begins(
 ) -> None:
     ids = store(common, b"a" * 300, b"b" * 300, b"c" * 300)
     hashes = [name.hex() for name in ids]
-    with patch("aeorsync.api.sync.chunks.MAX_CHUNKS_JSON_BYTES", fitting * 528):
+    with patch("aeorsync.node.api.sync.chunks.MAX_CHUNKS_JSON_BYTES", fitting * 528):
         reply = common("POST", "/sync/chunks", json={"hashes": [UNKNOWN.hex(), *hashes]})
         assert (reply.status_code, reply.json()["code"]) == (413, "PAYLOAD_TOO_LARGE")
         assert reply.json()["chunks_so_far"] == fitting + 1

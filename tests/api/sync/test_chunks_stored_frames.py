@@ -12,13 +12,13 @@ import pytest
 import uvloop
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.api.sync import chunks
 from aeorsync.core.hashing import chunk_id
+from aeorsync.node.api.sync import chunks
+from aeorsync.node.server.response import ResponseSender
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.compression import compress_chunk, unpack
 from aeorsync.runtime import blocking
-from aeorsync.server.response import ResponseSender
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import compress_chunk, unpack
 from aeorsync.wire.framing import Chunk, Decoder, Kind, parse_chunk
 from aeorsync.wire.limits import KIB, MIB
 from tests.server.site import GET, serving

@@ -9,8 +9,8 @@ import pytest
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.nodes import EMPTY_ROOT, child_id, decode_node
-from aeorsync.storage.tree import views as shelf_module
-from aeorsync.storage.tree.views import MAX_PINNED_VIEWS, PinnedViews
+from aeorsync.node.storage.tree import views as shelf_module
+from aeorsync.node.storage.tree.views import MAX_PINNED_VIEWS, PinnedViews
 from aeorsync.wire.framing import Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from aeorsync.wire.tree_nodes import MAX_TREE_NODES, NodesHeader

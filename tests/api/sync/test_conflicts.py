@@ -11,9 +11,9 @@ import pytest
 
 from aeorsync.core.hashing import chunk_id, content_hash, file_identity
 from aeorsync.core.paths import TreePath, parse
-from aeorsync.storage.changes import operations
-from aeorsync.storage.commit.replaced_versions import MAX_BASE_SIZE
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.changes import operations
+from aeorsync.node.storage.commit.replaced_versions import MAX_BASE_SIZE
+from aeorsync.node.storage.repository import Repository
 from tests.api.blob_calls import commit, commit_files, commit_framed, file_entry, hex_ids, upload
 from tests.api.conflict_requests import (
     conflict_paths,

@@ -84,7 +84,7 @@ def test_a_reader_of_the_old_path_learns_that_a_file_moved_but_not_where(call: N
 
 
 def test_a_long_response_names_the_remaining_paths(call, deleted, monkeypatch) -> None:
-    monkeypatch.setattr("aeorsync.api.sync.deleted_paths._VERSIONS_PER_RESPONSE", 1)
+    monkeypatch.setattr("aeorsync.node.api.sync.deleted_paths._VERSIONS_PER_RESPONSE", 1)
     reply = call.json("POST", "/sync/trash", json={"paths": ["/a/d/x", "/a/d"]})
     assert reply == {"items": [deleted], "remaining": ["/a/d"]}
 

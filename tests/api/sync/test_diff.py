@@ -9,7 +9,6 @@ import msgspec
 import pytest
 
 from aeorsync.client.calls.inline import read_inline_chunks
-from aeorsync.cluster import feed
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.globs import exact_path_globs
@@ -18,8 +17,9 @@ from aeorsync.core.paths import parse
 from aeorsync.core.replication.cursors import Cursor, Phase, format_cursor, format_hex
 from aeorsync.core.versions import decode_entry
 from aeorsync.errors import UnavailableError
-from aeorsync.storage.changes import operations
-from aeorsync.storage.store.base import StoredChunk
+from aeorsync.node.cluster import feed
+from aeorsync.node.storage.changes import operations
+from aeorsync.node.storage.store.base import StoredChunk
 from aeorsync.wire import limits
 from aeorsync.wire.brief import UnchangedReply, state_digest
 from aeorsync.wire.framing import Frame, Kind
@@ -212,7 +212,7 @@ def test_pages_follow_the_cursor_and_fit_the_chunk_limit_of_a_peer(call: NodeCli
         token = reply["root_hash"]
         assert (paths_by_change(reply)["files_added"], len(token) > 64) == (wanted, reply["more"])
     assert token == call.repository.head.root.hex()
-    with patch("aeorsync.api.sync.diff_page.MAX_CHUNKS_JSON_BYTES", 3000):
+    with patch("aeorsync.node.api.sync.diff_page.MAX_CHUNKS_JSON_BYTES", 3000):
         reply = diff(call, call.here.mint(scope=SYNC_SCOPE))
         assert (paths_by_change(reply)["files_added"], reply["more"]) == (["/0", "/1"], True)
         assert not diff(call)["more"]
@@ -303,7 +303,7 @@ def test_knowledge_is_sent_only_on_request_to_an_unfiltered_caught_up_peer(
     assert framed_diff(call, peer, knowledge=False)[2].knowledge is None
     assert framed_diff(call, peer, knowledge=True, paths=["/a"])[2].knowledge is None
     assert framed_diff(call, knowledge=True)[2].knowledge is None
-    with patch("aeorsync.cluster.feed.PAGE_ITEMS", 2):
+    with patch("aeorsync.node.cluster.feed.PAGE_ITEMS", 2):
         assert framed_diff(call, peer, knowledge=True)[2].knowledge is None
 
 

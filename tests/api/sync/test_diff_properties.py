@@ -8,11 +8,11 @@ from unittest.mock import patch
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from aeorsync.cluster import feed
-from aeorsync.cluster.feed import ReaderFilter
-from aeorsync.storage.commit.resolved_conflicts import is_history_key
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import Change
+from aeorsync.node.cluster import feed
+from aeorsync.node.cluster.feed import ReaderFilter
+from aeorsync.node.storage.commit.resolved_conflicts import is_history_key
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import Change
 from aeorsync.wire import limits
 from tests.api.diff_readers import (
     FrameReader,

@@ -5,10 +5,10 @@ from typing import Any
 
 import pytest
 
-from aeorsync.api.sync.seen_versions import VersionStatus, version_status
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Entry
+from aeorsync.node.api.sync.seen_versions import VersionStatus, version_status
 from tests.support.api.nodes import NodeClient
 from tests.support.storage.repositories import entry_at, memory_repository, put
 
@@ -120,7 +120,7 @@ def test_earlier_content_of_a_path_is_reported_as_older(call: NodeClient) -> Non
 def test_a_deletion_in_a_batch_is_confirmed_by_its_header(
     call: NodeClient, monkeypatch: pytest.MonkeyPatch, large: int
 ) -> None:
-    monkeypatch.setattr("aeorsync.api.files.change_groups.MAX_GROUP_ENTRIES", large)
+    monkeypatch.setattr("aeorsync.node.api.files.change_groups.MAX_GROUP_ENTRIES", large)
     held = {name: write(call, f"/{name}", name) for name in ("d/a", "d/e/b", "d/z", "top", "c")}
     changes = [{"op": "delete", "path": path, "recursive": True} for path in ("/d", "/top")]
     headers = {"X-AeorSync-Confirmed": "true"}

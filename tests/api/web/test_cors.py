@@ -6,10 +6,10 @@ from collections.abc import Iterator
 import httpx
 import pytest
 
-from aeorsync.api.app import App
-from aeorsync.api.web.cors import Cors
-from aeorsync.api.web.startup_gate import StartupGate
-from aeorsync.server.endpoints import ENDPOINTS
+from aeorsync.node.api.app import App
+from aeorsync.node.api.web.cors import Cors
+from aeorsync.node.api.web.startup_gate import StartupGate
+from aeorsync.node.server.endpoints import ENDPOINTS
 from tests.api.api_requests import basic_auth_header, status_and_code
 from tests.support.api.nodes import NodeClient, run_node_with_client
 

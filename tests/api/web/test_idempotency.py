@@ -8,9 +8,9 @@ from unittest.mock import AsyncMock, Mock
 import httpx
 import pytest
 
-from aeorsync.api.web import idempotency
-from aeorsync.api.web.idempotency import IdempotentRequest
 from aeorsync.core.stored_responses import RETENTION_MS
+from aeorsync.node.api.web import idempotency
+from aeorsync.node.api.web.idempotency import IdempotentRequest
 from aeorsync.wire.headers import RETRY_HEADER
 from tests.api.api_requests import put, status_and_code
 from tests.api.conflict_requests import conflict_paths, create_conflict
@@ -155,7 +155,7 @@ def test_oldest_stored_responses_are_evicted(
     call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for module in ("store.tables", "shared.records"):
-        monkeypatch.setattr(f"aeorsync.storage.{module}.MAX_RESPONSE_BYTES", 2_500)
+        monkeypatch.setattr(f"aeorsync.node.storage.{module}.MAX_RESPONSE_BYTES", 2_500)
     for number in range(10):
         assert send_idempotent(
             call, "PUT", f"/files/{number}", f"{number}", content=b""

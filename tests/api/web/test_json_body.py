@@ -5,9 +5,9 @@ from uuid import UUID
 import msgspec
 import pytest
 
-from aeorsync.api.accounts.replies import KeyRequest
-from aeorsync.api.web.json_body import MAX_HANDWRITTEN_SIZE, parse_body
 from aeorsync.errors import BadRequestError, InvalidFieldError
+from aeorsync.node.api.accounts.replies import KeyRequest
+from aeorsync.node.api.web.json_body import MAX_HANDWRITTEN_SIZE, parse_body
 
 
 @pytest.mark.parametrize(

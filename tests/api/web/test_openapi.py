@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 from starlette.responses import Response
 
-from aeorsync.api.app import App
-from aeorsync.api.web.endpoint import Call, Endpoint, Parameter, json_response
-from aeorsync.api.web.startup_gate import StartupGate
-from aeorsync.server.endpoints import ENDPOINTS
+from aeorsync.node.api.app import App
+from aeorsync.node.api.web.endpoint import Call, Endpoint, Parameter, json_response
+from aeorsync.node.api.web.startup_gate import StartupGate
+from aeorsync.node.server.endpoints import ENDPOINTS
 from tests.support.api.access_matrix import OTHER_PROTOCOLS
 from tests.support.api.nodes import NodeClient
 

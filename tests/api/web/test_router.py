@@ -3,11 +3,11 @@
 import pytest
 from starlette.responses import Response
 
-from aeorsync.api.web.endpoint import Call, Endpoint
-from aeorsync.api.web.problems import MethodError, RouteError
-from aeorsync.api.web.router import Router
 from aeorsync.errors import BadRequestError
-from aeorsync.server.endpoints import ENDPOINTS
+from aeorsync.node.api.web.endpoint import Call, Endpoint
+from aeorsync.node.api.web.problems import MethodError, RouteError
+from aeorsync.node.api.web.router import Router
+from aeorsync.node.server.endpoints import ENDPOINTS
 
 
 async def handler(_call: Call) -> Response:

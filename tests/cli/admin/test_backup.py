@@ -10,11 +10,11 @@ from unittest.mock import Mock
 import pytest
 import typer
 
-from aeorsync.api.state.backups import BackupMonitor
 from aeorsync.cli.admin import backup, maintenance_work
-from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.core.internal_files import classify_folder
 from aeorsync.errors import StartupError
+from aeorsync.node.api.state.backups import BackupMonitor
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.runtime.clock import SystemClock
 from tests.storage.stores import flip_bit, pack_files
 from tests.support.storage.backups import (
@@ -94,7 +94,9 @@ def test_a_new_destination_says_that_the_former_is_no_longer_updated(
 def test_a_full_destination_is_not_blamed_on_the_nodes_disk(
     data: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("aeorsync.storage.store.disk_space.DiskSpace.available_bytes", lambda _: 0)
+    monkeypatch.setattr(
+        "aeorsync.node.storage.store.disk_space.DiskSpace.available_bytes", lambda _: 0
+    )
     with pytest.raises(StartupError, match=r"usb failed: not enough space there: .* needed"):
         backup.init(data.with_name("usb"), same_disk=True)
 
@@ -106,7 +108,9 @@ def test_a_file_system_without_mmap_is_not_called_a_failing_disk(
     error.sqlite_errorcode = sqlite3.SQLITE_IOERR_SHMMAP
     error.sqlite_errorname = "SQLITE_IOERR_SHMMAP"
     failing = Mock(side_effect=error)
-    monkeypatch.setattr("aeorsync.storage.store.database.Database._initialize_schema", failing)
+    monkeypatch.setattr(
+        "aeorsync.node.storage.store.database.Database._initialize_schema", failing
+    )
     with pytest.raises(StartupError, match=r"mmap.*cache\.files=partial"):
         backup.init(data.with_name("pool"), same_disk=True)
 
@@ -239,7 +243,7 @@ def test_init_says_how_to_get_a_folder_on_a_disk_of_root(
     data: Path, monkeypatch: pytest.MonkeyPatch, step: str
 ) -> None:
     denied = Mock(side_effect=PermissionError(13, "Permission denied"))
-    monkeypatch.setattr(f"aeorsync.storage.{step}", denied)
+    monkeypatch.setattr(f"aeorsync.node.storage.{step}", denied)
     with pytest.raises(StartupError, match=r"no permission.*sudo install -d .*usb"):
         backup.init(data.with_name("usb"), same_disk=True)
 

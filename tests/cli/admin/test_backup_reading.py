@@ -17,8 +17,8 @@ import pytest
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import StartupError
-from aeorsync.storage.backup.destination import open_backup
-from aeorsync.storage.backup.inspection import inspect_backup
+from aeorsync.node.storage.backup.destination import open_backup
+from aeorsync.node.storage.backup.inspection import inspect_backup
 from tests.support.storage.backups import back_up, leave_to_other_nodes, opened, write_files
 from tests.support.storage.repositories import files
 
@@ -136,7 +136,7 @@ def test_a_missing_file_gets_a_hint_about_earlier_times(usb: Path) -> None:
 def test_a_full_temporary_folder_is_named(usb: Path) -> None:
     full = OSError(errno.ENOSPC, "No space left on device")
     with (
-        patch("aeorsync.storage.backup.database_copies._copy_file", side_effect=full),
+        patch("aeorsync.node.storage.backup.database_copies._copy_file", side_effect=full),
         pytest.raises(StartupError, match=f"temporary folder {re.escape(gettempdir())} is full"),
         inspect_backup(usb),
     ):

@@ -11,8 +11,8 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from aeorsync.core.auth.tokens import SigningKey
-from aeorsync.storage.data_folder import DataFolder, GrantedJoin
-from aeorsync.storage.signing_key import load_or_create_key
+from aeorsync.node.storage.data_folder import DataFolder, GrantedJoin
+from aeorsync.node.storage.signing_key import load_or_create_key
 from tests.support.commands.in_process import Call
 from tests.support.messages import assert_mentions
 from tests.support.storage.repositories import open_repository, put

@@ -9,10 +9,10 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from aeorsync.core.paths import join
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.snapshots.snapshots import SNAPSHOTS
+from aeorsync.node.storage.store.lock import FolderLock
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.snapshots.snapshots import SNAPSHOTS
-from aeorsync.storage.store.lock import FolderLock
 from tests.support.cluster.cycles import remove
 from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.in_process import Call

@@ -9,8 +9,8 @@ import pytest
 from obstore.store import LocalStore
 
 from aeorsync.config.settings import Exit
-from aeorsync.storage.data_folder import read_identity
-from aeorsync.storage.shared import opening
+from aeorsync.node.storage.data_folder import read_identity
+from aeorsync.node.storage.shared import opening
 from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.in_process import Call
 from tests.support.loopback.ports import REFUSING_URL

@@ -17,15 +17,15 @@ from aeorsync.core.auth.people import PasswordRecord
 from aeorsync.core.dots import author_mark_of_key
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import StartupError
-from aeorsync.storage.access.accounts import Accounts, new_root_key
-from aeorsync.storage.backup.activation import SERVICE_URL
-from aeorsync.storage.commit.intent import Intent
-from aeorsync.storage.data_folder import DataFolder, open_repository
-from aeorsync.storage.maintenance.verify import verify
-from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.revocations import REVOKED_UNTIL
-from aeorsync.storage.store.base import PACKS_MISSING_SINCE
-from aeorsync.storage.store.startup_checks import COPY_MARK
+from aeorsync.node.storage.access.accounts import Accounts, new_root_key
+from aeorsync.node.storage.backup.activation import SERVICE_URL
+from aeorsync.node.storage.commit.intent import Intent
+from aeorsync.node.storage.data_folder import DataFolder, open_repository
+from aeorsync.node.storage.maintenance.verify import verify
+from aeorsync.node.storage.records.members import Members
+from aeorsync.node.storage.records.revocations import REVOKED_UNTIL
+from aeorsync.node.storage.store.base import PACKS_MISSING_SINCE
+from aeorsync.node.storage.store.startup_checks import COPY_MARK
 from tests.storage.stores import flip_bit, lose_chunks, pack_files
 from tests.support.disks import mounts
 from tests.support.nodes.processes import NodeProcess
@@ -371,7 +371,9 @@ def test_another_node_cannot_move_to_the_default_location(data, tmp_path):
 
 def test_a_restore_that_does_not_fit_mentions_the_kept_folder(data, tmp_path, monkeypatch):
     back_up(write_files(data, {"/a": b"a"}), tmp_path / "usb")
-    monkeypatch.setattr("aeorsync.storage.store.disk_space.DiskSpace.available_bytes", lambda _: 0)
+    monkeypatch.setattr(
+        "aeorsync.node.storage.store.disk_space.DiskSpace.available_bytes", lambda _: 0
+    )
     with pytest.raises(StartupError, match=f"not enough space.*keeps the old folder {data}"):
         restore(tmp_path / "usb", None)
     assert startable(tmp_path) == {"aeorsync"}

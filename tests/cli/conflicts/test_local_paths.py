@@ -9,8 +9,8 @@ from aeorsync.cli.conflicts.local_paths import resolve_conflict_path, version_in
 from aeorsync.cli.server_options import ServerOptions
 from aeorsync.cli.synced_paths import find_local_path
 from aeorsync.client.model import ConflictVersion
-from aeorsync.folder.ledger.registry import FolderRegistry, StatusRecord
-from aeorsync.folder.model.events import Conflicted
+from aeorsync.device.folder.ledger.registry import FolderRegistry, StatusRecord
+from aeorsync.device.folder.model.events import Conflicted
 
 COPY = "a (conflict ab12 2026-11-21 10-00-00).txt"
 NOT_NOTED = COPY.replace("a (", "b (")

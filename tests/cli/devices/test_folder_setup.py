@@ -11,7 +11,7 @@ from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import parse
-from aeorsync.folder.ledger.registry import StatusRecord
+from aeorsync.device.folder.ledger.registry import StatusRecord
 
 URL = "https://nas.example:6830"
 

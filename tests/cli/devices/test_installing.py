@@ -9,9 +9,9 @@ import pytest
 
 from aeorsync.cli.devices import service
 from aeorsync.cli.devices.service import kind_of, sync_service
-from aeorsync.runtime.system.interface.services import ManagerKind
-from aeorsync.runtime.system.macos.services import Launchd
-from aeorsync.runtime.system.posix import desktop, service_commands
+from aeorsync.system.interface.services import ManagerKind
+from aeorsync.system.macos.services import Launchd
+from aeorsync.system.posix import desktop, service_commands
 
 
 @pytest.mark.parametrize(

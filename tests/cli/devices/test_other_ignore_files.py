@@ -6,8 +6,8 @@ import pytest
 
 from aeorsync.cli.devices.other_ignore_files import offer_ignore_rules
 from aeorsync.config.values import CommandError
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.scan.ignore import Ignore, PathFilter
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.scan.ignore import Ignore, PathFilter
 
 
 @pytest.mark.parametrize(

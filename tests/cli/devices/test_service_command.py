@@ -16,10 +16,10 @@ from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import parse
-from aeorsync.folder.ledger.registry import StatusRecord
-from aeorsync.runtime.system.macos import services as macos_services
-from aeorsync.runtime.system.posix import service_commands
-from aeorsync.service.folder_status import ClientState, FolderStatus
+from aeorsync.device.folder.ledger.registry import StatusRecord
+from aeorsync.device.service.folder_status import ClientState, FolderStatus
+from aeorsync.system.macos import services as macos_services
+from aeorsync.system.posix import service_commands
 from tests.support.nodes.processes import wait_until
 
 URL = "https://nas.example"

@@ -15,15 +15,15 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core import internal_files
 from aeorsync.core.paths import parse
-from aeorsync.folder.ledger import pause
-from aeorsync.folder.ledger.registry import DelayedPath, FolderState, StatusRecord
+from aeorsync.device.folder.ledger import pause
+from aeorsync.device.folder.ledger.registry import DelayedPath, FolderState, StatusRecord
+from aeorsync.device.service.folder_status import ClientState, FolderStatus
 from aeorsync.runtime.concurrency.pace import IDLE_POLL_S
-from aeorsync.runtime.system.interface.services import ManagerKind
-from aeorsync.runtime.system.linux.systemd import Systemd
-from aeorsync.runtime.system.macos import services as macos_services
-from aeorsync.runtime.system.posix import service_commands
-from aeorsync.runtime.system.posix.cron import Cron
-from aeorsync.service.folder_status import ClientState, FolderStatus
+from aeorsync.system.interface.services import ManagerKind
+from aeorsync.system.linux.systemd import Systemd
+from aeorsync.system.macos import services as macos_services
+from aeorsync.system.posix import service_commands
+from aeorsync.system.posix.cron import Cron
 
 ROOT = Path(__file__).parents[3]
 URL = "https://nas.example"
@@ -56,7 +56,7 @@ def rules(unit: Path) -> dict[str, str]:
     [
         "systemd/aeorsync.service",
         "systemd/aeorsync-sync.service",
-        "aeorsync/runtime/system/linux/aeorsync-node.service",
+        "aeorsync/system/linux/aeorsync-node.service",
     ],
 )
 def test_systemd_always_restarts_after_a_transient_failure(name: str) -> None:
@@ -68,7 +68,7 @@ def test_systemd_always_restarts_after_a_transient_failure(name: str) -> None:
 
 def test_every_system_gives_up_on_the_same_exit_codes() -> None:
     for definition in (sync_service(), node_service()):
-        unit = rules(ROOT / f"aeorsync/runtime/system/linux/{definition.name}.service")
+        unit = rules(ROOT / f"aeorsync/system/linux/{definition.name}.service")
         codes = tuple(map(int, unit["RestartPreventExitStatus"].split()))
         assert definition.final_exit_codes == codes
 

@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync.cli.devices.shared_blocks import FolderStorage, describe_added, render_storage
-from aeorsync.folder.lending.measure import Sharing
+from aeorsync.device.folder.lending.measure import Sharing
 
 GB = 10**9
 

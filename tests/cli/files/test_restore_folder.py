@@ -20,8 +20,8 @@ from aeorsync import Client
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import RestoreResult
 from aeorsync.config.settings import Exit
-from aeorsync.folder.ledger.registry import FolderRegistry
-from aeorsync.service import local_restore
+from aeorsync.device.folder.ledger.registry import FolderRegistry
+from aeorsync.device.service import local_restore
 from tests.support.commands.in_process import Call
 from tests.support.commands.laptops import Laptop, Make, checkpoint_time, laptop, node
 from tests.support.commands.machines import accept

@@ -8,8 +8,8 @@ import pytest
 
 from aeorsync.cli.output import banner
 from aeorsync.core.internal_files import has_printed_root_key
-from aeorsync.folder.disk import identity
-from aeorsync.server.node import ReadyInfo
+from aeorsync.device.folder.disk import identity
+from aeorsync.node.server.node import ReadyInfo
 from tests.support.messages import assert_mentions
 
 KEY = "aeor_k_" + "0" * 16 + "_" + "1" * 64

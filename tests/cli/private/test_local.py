@@ -8,7 +8,7 @@ from unittest.mock import ANY
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.folder.disk import temp_names
+from aeorsync.device.folder.disk import temp_names
 from aeorsync.runtime import private_marker
 from tests.support.commands.processes import told
 from tests.support.loopback.relay import Relay

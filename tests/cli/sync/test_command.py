@@ -19,6 +19,34 @@ from aeorsync.cli.sync import command, pausing, running
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
+from aeorsync.device.folder.disk.root import RootGoneError
+from aeorsync.device.folder.guard.holds import MassDeletionError
+from aeorsync.device.folder.ledger.registry import (
+    FolderRecord,
+    FolderRegistry,
+    FolderState,
+    StatusRecord,
+)
+from aeorsync.device.folder.model import events
+from aeorsync.device.folder.model.events import (
+    Outcome,
+    Phase,
+    PlannedAction,
+    ProblemReason,
+    Report,
+    Side,
+)
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.session import FolderSync
+from aeorsync.device.folder.status import Status
+from aeorsync.device.folder.watch import retry
+from aeorsync.device.service import runner
+from aeorsync.device.service.failures import sync_command
+from aeorsync.device.service.folder_list import user_pauses
+from aeorsync.device.service.known_pair import KnownFolderAndCluster
+from aeorsync.device.service.pass_options import pass_options
+from aeorsync.device.service.reporter import Reporter
+from aeorsync.device.service.runner import SyncOptions
 from aeorsync.errors import (
     AeorError,
     BusyError,
@@ -31,22 +59,6 @@ from aeorsync.errors import (
     UnauthorizedError,
     UnavailableError,
 )
-from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.guard.holds import MassDeletionError
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, FolderState, StatusRecord
-from aeorsync.folder.model import events
-from aeorsync.folder.model.events import Outcome, Phase, PlannedAction, ProblemReason, Report, Side
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.session import FolderSync
-from aeorsync.folder.status import Status
-from aeorsync.folder.watch import retry
-from aeorsync.service import runner
-from aeorsync.service.failures import sync_command
-from aeorsync.service.folder_list import user_pauses
-from aeorsync.service.known_pair import KnownFolderAndCluster
-from aeorsync.service.pass_options import pass_options
-from aeorsync.service.reporter import Reporter
-from aeorsync.service.runner import SyncOptions
 from tests.support.commands.in_process import Call
 from tests.support.messages import assert_mentions
 

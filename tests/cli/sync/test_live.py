@@ -12,8 +12,8 @@ from rich.console import Console
 from aeorsync.cli.sync import messages
 from aeorsync.cli.sync.live import MAX_LINES, LiveScreen, ProgressRow
 from aeorsync.cli.sync.screen import MAX_PROBLEMS, JsonScreen, LineScreen
-from aeorsync.folder.model import events
-from aeorsync.folder.model.events import Outcome, Phase
+from aeorsync.device.folder.model import events
+from aeorsync.device.folder.model.events import Outcome, Phase
 from tests.support.messages import assert_mentions
 
 

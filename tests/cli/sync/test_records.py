@@ -6,8 +6,13 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.folder.ledger.lock import PairLock, lock_path
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, FolderState, StatusRecord
+from aeorsync.device.folder.ledger.lock import PairLock, lock_path
+from aeorsync.device.folder.ledger.registry import (
+    FolderRecord,
+    FolderRegistry,
+    FolderState,
+    StatusRecord,
+)
 from tests.support.commands.in_process import Call
 
 GOOD, WRONG = "http://files.example:6830", "http://flies.example:6830"

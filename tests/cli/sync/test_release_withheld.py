@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.registry import (
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.ledger.registry import (
     FolderRecord,
     FolderRegistry,
     StatusRecord,

@@ -6,20 +6,20 @@ from contextlib import ExitStack
 
 import pytest
 
-from aeorsync.cluster.acknowledgements.voters import NO_EXCLUSIONS, OwnVote
-from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.peers.records import PeerConnectionRecord
-from aeorsync.cluster.pull.cycle import CycleReport
 from aeorsync.core.paths import parse
 from aeorsync.core.replication.consistency import Level
 from aeorsync.core.replication.cursors import Cursor, format_cursor
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import QuorumError, UnconfirmedError
+from aeorsync.node.cluster.acknowledgements.voters import NO_EXCLUSIONS, OwnVote
+from aeorsync.node.cluster.members.roster import Roster
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord
+from aeorsync.node.cluster.pull.cycle import CycleReport
+from aeorsync.node.storage.commit.intent import Intent
+from aeorsync.node.storage.records.members import Members
+from aeorsync.node.storage.records.node_metadata import NodeMetadata, NodeMetadataStore
+from aeorsync.node.storage.repository import Repository
 from aeorsync.runtime import blocking
-from aeorsync.storage.commit.intent import Intent
-from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.node_metadata import NodeMetadata, NodeMetadataStore
-from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import PositionAhead, SyncAcknowledgement, VotingStatus
 from tests.support.cluster.cycles import remove
 from tests.support.cluster.guarantees import standalone_guarantees

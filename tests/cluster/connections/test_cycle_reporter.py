@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from aeorsync.cluster.connections.cycle_reporter import CycleReporter
+from aeorsync.node.cluster.connections.cycle_reporter import CycleReporter
 from aeorsync.wire.peers import SyncAcknowledgement, VotingStatus
 from tests.support.cluster.peer import FakePeer
 from tests.support.timing.loops import in_background

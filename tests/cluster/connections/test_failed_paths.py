@@ -1,7 +1,7 @@
 """Tests that a node reports a position only with all paths that its cycles have left out."""
 
-from aeorsync.cluster.connections.failed_paths import FailedPaths
-from aeorsync.cluster.pull.cycle import CycleReport
+from aeorsync.node.cluster.connections.failed_paths import FailedPaths
+from aeorsync.node.cluster.pull.cycle import CycleReport
 from aeorsync.wire.peers import PositionAhead
 
 

@@ -7,16 +7,16 @@ from typing import Any
 
 import pytest
 
-from aeorsync.cluster.connections import loops
-from aeorsync.cluster.connections.loops import RepairLoop
-from aeorsync.cluster.connections.peer_connection import PeerConnection
-from aeorsync.cluster.peers.records import Direction
-from aeorsync.cluster.push import PushReport
-from aeorsync.cluster.push_receiver import PushPolicy
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, UnavailableError
+from aeorsync.node.cluster.connections import loops
+from aeorsync.node.cluster.connections.loops import RepairLoop
+from aeorsync.node.cluster.connections.peer_connection import PeerConnection
+from aeorsync.node.cluster.peers.records import Direction
+from aeorsync.node.cluster.push import PushReport
+from aeorsync.node.cluster.push_receiver import PushPolicy
+from aeorsync.node.storage.commit.writer import Committed
+from aeorsync.node.storage.repository import Repository
 from aeorsync.runtime.concurrency.bus import Bus
-from aeorsync.storage.commit.writer import Committed
-from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import SyncAcknowledgement
 from tests.cluster.pairs import run_peer_connection, status, wait_for_file, wait_until_idle
 from tests.support.cluster.cycles import context

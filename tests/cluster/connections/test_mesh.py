@@ -8,21 +8,21 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.cluster.connections import mesh
-from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.records import (
+from aeorsync.core.paths import join
+from aeorsync.core.replication.topology import Topology
+from aeorsync.node.cluster.connections import mesh
+from aeorsync.node.cluster.member import Member
+from aeorsync.node.cluster.peers.records import (
     DisconnectedNodes,
     PeerConnectionRecord,
     PeerConnectionStore,
     RemovalSide,
 )
-from aeorsync.cluster.pull.cycle import run_cycle
-from aeorsync.core.paths import join
-from aeorsync.core.replication.topology import Topology
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.node_metadata import NODES, NodeMetadata
-from aeorsync.storage.repository import Repository
+from aeorsync.node.cluster.pull.cycle import run_cycle
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.records.members import Members
+from aeorsync.node.storage.records.node_metadata import NODES, NodeMetadata
+from aeorsync.node.storage.repository import Repository
 from aeorsync.wire.peers import PeerSettings
 from tests.cluster.pairs import MIB, B, C, Network
 from tests.support.cluster.cycles import context, put_large, random_bytes

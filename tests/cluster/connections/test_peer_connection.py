@@ -8,14 +8,18 @@ from typing import Any
 import httpx
 import pytest
 
-from aeorsync.cluster.connections import peer_connection as peer_connection_module
-from aeorsync.cluster.connections import session
-from aeorsync.cluster.connections.peer_connection import PeerConnection
-from aeorsync.cluster.peers.records import Direction, PeerConnectionDefaults, PeerConnectionStore
-from aeorsync.cluster.pull.cycle import CycleReport, run_cycle
 from aeorsync.errors import AeorError, ConflictError, UnavailableError
-from aeorsync.storage.records.revocations import Revocations
-from aeorsync.storage.repository import Repository
+from aeorsync.node.cluster.connections import peer_connection as peer_connection_module
+from aeorsync.node.cluster.connections import session
+from aeorsync.node.cluster.connections.peer_connection import PeerConnection
+from aeorsync.node.cluster.peers.records import (
+    Direction,
+    PeerConnectionDefaults,
+    PeerConnectionStore,
+)
+from aeorsync.node.cluster.pull.cycle import CycleReport, run_cycle
+from aeorsync.node.storage.records.revocations import Revocations
+from aeorsync.node.storage.repository import Repository
 from aeorsync.wire.compression import Encoding
 from tests.cluster.pairs import (
     MIB,

@@ -7,10 +7,10 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec import UNSET
 
-from aeorsync.cluster.connections import peer_trees
-from aeorsync.cluster.connections.recent_trees import trees_digest
-from aeorsync.cluster.member import Member
-from aeorsync.storage.repository import Repository
+from aeorsync.node.cluster.connections import peer_trees
+from aeorsync.node.cluster.connections.recent_trees import trees_digest
+from aeorsync.node.cluster.member import Member
+from aeorsync.node.storage.repository import Repository
 from aeorsync.wire.peers import ClockReadings, Heartbeat, HelloEvent, PeerSettings, TreeState
 from tests.cluster.pairs import NOW, B, Network, wait_until_idle
 from tests.support.cluster.peer import FakePeer

@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from aeorsync.cluster.connections import peer_trees
-from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.records import PeerConnectionStore
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.replication.cursors import parse_cursor
-from aeorsync.storage.changes.operations import FileState, put_file
+from aeorsync.node.cluster.connections import peer_trees
+from aeorsync.node.cluster.member import Member
+from aeorsync.node.cluster.peers.records import PeerConnectionStore
+from aeorsync.node.storage.changes.operations import FileState, put_file
 from aeorsync.wire.peers import PeerSettings
 from tests.support.timing.virtual_loop import Loop
 from tools.simulation.acts import commit

@@ -2,9 +2,9 @@
 
 import pytest
 
-from aeorsync.cluster.connections import recent_trees
-from aeorsync.cluster.connections.recent_trees import RecentTrees, trees_digest
-from aeorsync.storage.repository import Repository
+from aeorsync.node.cluster.connections import recent_trees
+from aeorsync.node.cluster.connections.recent_trees import RecentTrees, trees_digest
+from aeorsync.node.storage.repository import Repository
 from tests.support.storage.repositories import put
 
 

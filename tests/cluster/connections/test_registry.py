@@ -3,12 +3,12 @@
 import msgspec
 import pytest
 
-from aeorsync.cluster.connections.registry import ABANDONED_AFTER_MS
-from aeorsync.cluster.member import Member
-from aeorsync.cluster.peers.records import PeerConnectionStore, PeerState
 from aeorsync.errors import ConflictError
-from aeorsync.storage.records.members import Members
-from aeorsync.storage.repository import Repository
+from aeorsync.node.cluster.connections.registry import ABANDONED_AFTER_MS
+from aeorsync.node.cluster.member import Member
+from aeorsync.node.cluster.peers.records import PeerConnectionStore, PeerState
+from aeorsync.node.storage.records.members import Members
+from aeorsync.node.storage.repository import Repository
 from aeorsync.wire.peers import PeerPatch, PeerSettings
 from tests.cluster.pairs import B, C, Network, add, state
 from tests.support.cluster.peer import FakePeer

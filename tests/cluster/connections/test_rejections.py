@@ -1,6 +1,6 @@
 """A rejection lasts until a cycle from the recorded position shows that it has ended."""
 
-from aeorsync.cluster.connections.rejections import Rejections
+from aeorsync.node.cluster.connections.rejections import Rejections
 from aeorsync.wire.peers import ReportedCycle, SyncAcknowledgement
 
 SUMMARY = "1 rejected, first /image: the disk is full"

@@ -8,14 +8,14 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.cluster.connections import cycle_reporter, peer_trees, session
-from aeorsync.cluster.connections.session import INITIAL_CLOCK_PROBES
-from aeorsync.cluster.member import Member
-from aeorsync.cluster.push_receiver import PushPolicy
 from aeorsync.core.replication.peer_state import ConnectionState
+from aeorsync.node.cluster.connections import cycle_reporter, peer_trees, session
+from aeorsync.node.cluster.connections.session import INITIAL_CLOCK_PROBES
+from aeorsync.node.cluster.member import Member
+from aeorsync.node.cluster.push_receiver import PushPolicy
+from aeorsync.node.server.open_data import PEER_TOKEN_SECONDS
+from aeorsync.node.storage.repository import Repository
 from aeorsync.remote.connection import TOKEN_REUSE_S
-from aeorsync.server.open_data import PEER_TOKEN_SECONDS
-from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import ClockReadings, Heartbeat, PeerSettings, RootChangedEvent
 from tests.cluster.pairs import (
     NOW,

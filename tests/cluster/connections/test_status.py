@@ -5,12 +5,16 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from aeorsync.cluster.connections.registry import PresenceWatch
-from aeorsync.cluster.connections.status import RECENT_PUSH_MS, PeerConnectionStatus, PeerPresence
-from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
 from aeorsync.core.replication.peer_state import ConnectionEvent
-from aeorsync.storage.repository import Repository
+from aeorsync.node.cluster.connections.registry import PresenceWatch
+from aeorsync.node.cluster.connections.status import (
+    RECENT_PUSH_MS,
+    PeerConnectionStatus,
+    PeerPresence,
+)
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord
+from aeorsync.node.storage.repository import Repository
 from tests.cluster.pairs import SORRY, run_peer_connection, status, wait_until_idle
 from tests.support.cluster.peer import FakePeer
 from tests.support.timing.clock import FakeClock

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from aeorsync.cluster.connections.turns import FirstPullTurns
+from aeorsync.node.cluster.connections.turns import FirstPullTurns
 from tests.support.timing.loops import now
 
 

@@ -9,19 +9,19 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from aeorsync.cluster.members import absence
-from aeorsync.cluster.members.absence import (
+from aeorsync.core import dots
+from aeorsync.core.paths import SYSTEM, join, parse, to_key
+from aeorsync.errors import ConflictError, LongOfflineError, UnavailableError
+from aeorsync.node.cluster.members import absence
+from aeorsync.node.cluster.members.absence import (
     FROM_OTHER_CLUSTER,
     RELIABLE_PEER_WAIT_S,
     MissedDeletionGuard,
     MissedDeletions,
 )
-from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
-from aeorsync.core import dots
-from aeorsync.core.paths import SYSTEM, join, parse, to_key
-from aeorsync.errors import ConflictError, LongOfflineError, UnavailableError
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.records.members import Members
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.records.members import Members
 from tests.support.nodes.processes import wait_until
 from tests.support.storage.repositories import entry_at, files, memory_repository, put
 from tests.support.timing.clock import AdjustableClock

@@ -4,9 +4,9 @@ import httpx
 import msgspec
 import pytest
 
-from aeorsync.cluster.members.join import EXIT_REFUSED, EXIT_UNREACHABLE, JoiningNode, join
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import RetryableStartupError, StartupError
+from aeorsync.node.cluster.members.join import EXIT_REFUSED, EXIT_UNREACHABLE, JoiningNode, join
 from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.peer import PeerClient
 from aeorsync.wire.peers import JoinReply

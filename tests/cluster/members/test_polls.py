@@ -7,9 +7,9 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import Phase, given, settings
 
-from aeorsync.cluster.members.polls import QUERIES_FOLDER, REPLIES_FOLDER
 from aeorsync.core.paths import join
-from aeorsync.storage.changes.operations import FileState, put_file
+from aeorsync.node.cluster.members.polls import QUERIES_FOLDER, REPLIES_FOLDER
+from aeorsync.node.storage.changes.operations import FileState, put_file
 from tests.support.cluster.members import AGE_MS, nodes, opened, perform, rounds, tombstones
 from tests.support.timing.loops import run
 from tools.simulation.cluster import PARTS, PATHS, Cluster, Sim

@@ -4,13 +4,6 @@ from datetime import UTC, datetime
 
 import pytest
 
-from aeorsync.api.web import problems
-from aeorsync.cluster.members.roster import (
-    LATE_REQUEST_GRACE_S,
-    RUN_EXPIRY_S,
-    DuplicateNodes,
-    RejectionState,
-)
 from aeorsync.core.auth.certificates import CertificateAuthority
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.auth.tokens import SigningKey
@@ -21,10 +14,17 @@ from aeorsync.errors import (
     RevokedError,
     UnavailableError,
 )
+from aeorsync.node.api.web import problems
+from aeorsync.node.cluster.members.roster import (
+    LATE_REQUEST_GRACE_S,
+    RUN_EXPIRY_S,
+    DuplicateNodes,
+    RejectionState,
+)
+from aeorsync.node.storage.records.members import Members
+from aeorsync.node.storage.records.revocations import Revocations
+from aeorsync.node.storage.repository import Repository
 from aeorsync.remote.messages import error_from_response
-from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.revocations import Revocations
-from aeorsync.storage.repository import Repository
 
 
 class SimulatedNodeRuns:

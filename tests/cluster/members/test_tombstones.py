@@ -5,12 +5,16 @@ from typing import Any
 import hypothesis.strategies as st
 from hypothesis import given, settings
 
-from aeorsync.cluster.members.tombstones import MAX_INTERVAL_S, MIN_INTERVAL_S, scan_interval_s
 from aeorsync.core.paths import from_key, parse
 from aeorsync.core.replication.knowledge import Ack, to_vector
 from aeorsync.core.versions import Entry
-from aeorsync.storage.commit.path_state import state_of
-from aeorsync.storage.records.members import ACKS
+from aeorsync.node.cluster.members.tombstones import (
+    MAX_INTERVAL_S,
+    MIN_INTERVAL_S,
+    scan_interval_s,
+)
+from aeorsync.node.storage.commit.path_state import state_of
+from aeorsync.node.storage.records.members import ACKS
 from tests.support.cluster.members import AGE_MS, nodes, opened, perform, rounds, tombstones
 from tests.support.storage.repositories import put
 from tests.support.timing.loops import run

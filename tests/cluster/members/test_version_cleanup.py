@@ -7,12 +7,12 @@ from functools import partial
 
 import pytest
 
-from aeorsync.cluster.members.version_cleanup import process_purges_periodically
-from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.purging import PurgeWorker
-from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.purges import purge_and_record
-from aeorsync.storage.snapshots.purge import preview_purge
+from aeorsync.node.cluster.members.version_cleanup import process_purges_periodically
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
+from aeorsync.node.storage.maintenance.purging import PurgeWorker
+from aeorsync.node.storage.records.members import Members
+from aeorsync.node.storage.records.purges import purge_and_record
+from aeorsync.node.storage.snapshots.purge import preview_purge
 from tests.storage.shortcuts import snapshot
 from tests.support.storage.maintenance import remaining_purge_work
 from tests.support.storage.repositories import memory_repository, put

@@ -9,11 +9,11 @@ from msgspec.structs import replace
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.paths import parse
-from aeorsync.storage.access.accounts import KEY_SCHEMA
-from aeorsync.storage.access.json_records import RecordStore
-from aeorsync.storage.changes.moves import move
-from aeorsync.storage.changes.operations import FileState, delete, put_file
-from aeorsync.storage.commit.intent import Intent
+from aeorsync.node.storage.access.accounts import KEY_SCHEMA
+from aeorsync.node.storage.access.json_records import RecordStore
+from aeorsync.node.storage.changes.moves import move
+from aeorsync.node.storage.changes.operations import FileState, delete, put_file
+from aeorsync.node.storage.commit.intent import Intent
 from aeorsync.wire.peers import PeerSettings
 from tests.support.cluster.cycles import random_bytes
 from tests.support.storage.repositories import get

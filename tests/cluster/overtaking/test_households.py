@@ -12,10 +12,10 @@ from aeorsync.core.auth.devices import as_device_key
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.paths import parse, to_names
-from aeorsync.storage.access import bound_rules
-from aeorsync.storage.access.accounts import Accounts
-from aeorsync.storage.access.people import People, ShareTerms
-from aeorsync.storage.changes.purge import add_seen_versions, purge, related_entries_in_view
+from aeorsync.node.storage.access import bound_rules
+from aeorsync.node.storage.access.accounts import Accounts
+from aeorsync.node.storage.access.people import People, ShareTerms
+from aeorsync.node.storage.changes.purge import add_seen_versions, purge, related_entries_in_view
 from tests.cluster.overtaking.pair import (
     EVERYTHING,
     GUEST,

@@ -5,14 +5,14 @@ from functools import partial
 
 import pytest
 
-from aeorsync.cluster.overtaking import waiting
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import parse
 from aeorsync.errors import UnconfirmedError
-from aeorsync.storage.changes.moves import move
-from aeorsync.storage.commit import replaced_versions
-from aeorsync.storage.commit.intent import Intent
-from aeorsync.storage.snapshots.snapshots import delete_snapshot, make_snapshot
+from aeorsync.node.cluster.overtaking import waiting
+from aeorsync.node.storage.changes.moves import move
+from aeorsync.node.storage.commit import replaced_versions
+from aeorsync.node.storage.commit.intent import Intent
+from aeorsync.node.storage.snapshots.snapshots import delete_snapshot, make_snapshot
 from tests.cluster.overtaking.pair import (
     ALL_ROUTES,
     EVERYTHING,

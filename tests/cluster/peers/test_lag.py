@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from aeorsync.cluster.peers.lag import (
+from aeorsync.node.cluster.peers.lag import (
     LAGGY_MS,
     RECONNECT_GRACE_MS,
     UNHEALTHY_MS,
@@ -12,7 +12,7 @@ from aeorsync.cluster.peers.lag import (
     pending_paths,
     sync_health,
 )
-from aeorsync.cluster.peers.records import Direction, PeerState, SyncStatus
+from aeorsync.node.cluster.peers.records import Direction, PeerState, SyncStatus
 from tests.cluster.pairs import NOW
 
 LONG_AGO = NOW - 10**9

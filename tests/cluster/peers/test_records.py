@@ -3,7 +3,8 @@
 import msgspec
 import pytest
 
-from aeorsync.cluster.peers.records import (
+from aeorsync.errors import BadRequestError
+from aeorsync.node.cluster.peers.records import (
     CursorRecord,
     Direction,
     PeerConnectionRecord,
@@ -14,8 +15,7 @@ from aeorsync.cluster.peers.records import (
     parse_label,
     parse_peer_settings,
 )
-from aeorsync.errors import BadRequestError
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.repository import Repository
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.limits import MAX_BANDWIDTH
 from aeorsync.wire.peers import PeerPatch, PeerSettings

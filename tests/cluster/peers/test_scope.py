@@ -4,19 +4,19 @@ from collections.abc import Mapping
 
 import pytest
 
-from aeorsync.cluster.peers.records import CursorRecord, PeerConnectionRecord
-from aeorsync.cluster.peers.scope import (
+from aeorsync.core.auth.access import Op
+from aeorsync.core.paths import TreePath
+from aeorsync.core.policies import Policy, PolicyTable
+from aeorsync.core.write_permissions import Filters
+from aeorsync.node.cluster.peers.records import CursorRecord, PeerConnectionRecord
+from aeorsync.node.cluster.peers.scope import (
     ALL_PATHS,
     UNRESTRICTED_WRITE_RIGHTS,
     PeerScope,
     WriteRights,
     scope_for_node,
 )
-from aeorsync.core.auth.access import Op
-from aeorsync.core.paths import TreePath
-from aeorsync.core.policies import Policy, PolicyTable
-from aeorsync.core.write_permissions import Filters
-from aeorsync.storage.records.roles import Role
+from aeorsync.node.storage.records.roles import Role
 from aeorsync.wire.limits import MAX_FILTERS
 
 PUBLIC = ("/public/**",)

@@ -7,20 +7,20 @@ from unittest.mock import AsyncMock
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.cluster.peers import sync_stats
-from aeorsync.cluster.peers.records import PeerConnectionRecord
-from aeorsync.cluster.peers.sync_stats import (
+from aeorsync.core.versions import Content
+from aeorsync.errors import UnavailableError
+from aeorsync.node.cluster.peers import sync_stats
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord
+from aeorsync.node.cluster.peers.sync_stats import (
     CycleProgressTracker,
     CycleStoppedError,
     SyncCompleted,
     SyncFailed,
     SyncStats,
 )
-from aeorsync.cluster.pull.cycle import CycleReport
-from aeorsync.cluster.pull.plan import Problem
-from aeorsync.core.versions import Content
-from aeorsync.errors import UnavailableError
-from aeorsync.storage.records.sync_history import CycleRow
+from aeorsync.node.cluster.pull.cycle import CycleReport
+from aeorsync.node.cluster.pull.plan import Problem
+from aeorsync.node.storage.records.sync_history import CycleRow
 from tests.support.cluster.peer import ADDRESS
 from tests.support.timing.clock import FakeClock
 from tests.support.timing.loops import run, until

@@ -6,20 +6,20 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.cluster.placement import confirmations
-from aeorsync.cluster.placement.confirmations import (
+from aeorsync.core.hashing import content_hash
+from aeorsync.core.paths import parse, to_key
+from aeorsync.core.versions import Content, references
+from aeorsync.node.cluster.placement import confirmations
+from aeorsync.node.cluster.placement.confirmations import (
     CONFIRMATION_LIFETIME_S,
     RETENTION_PROMISE_S,
     StorageConfirmations,
 )
-from aeorsync.core.hashing import content_hash
-from aeorsync.core.paths import parse, to_key
-from aeorsync.core.versions import Content, references
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots import snapshots
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.tree.views import NodeCache
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots import snapshots
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.tree.views import NodeCache
 from aeorsync.wire.holdings import HeldFile
 from tests.cluster.pairs import put_each
 from tests.support.cluster.placement import Story

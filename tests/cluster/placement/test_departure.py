@@ -6,15 +6,15 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from aeorsync.cluster.peers.scope import UNRESTRICTED_WRITE_RIGHTS
-from aeorsync.cluster.placement import departure
-from aeorsync.cluster.placement.content_scan import SurplusFile
-from aeorsync.cluster.placement.departure import Departure, FileHandover
 from aeorsync.core.paths import from_key
+from aeorsync.node.cluster.peers.scope import UNRESTRICTED_WRITE_RIGHTS
+from aeorsync.node.cluster.placement import departure
+from aeorsync.node.cluster.placement.content_scan import SurplusFile
+from aeorsync.node.cluster.placement.departure import Departure, FileHandover
+from aeorsync.node.storage.records.roles import Roles
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots import snapshots
 from aeorsync.runtime import blocking
-from aeorsync.storage.records.roles import Roles
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots import snapshots
 from tests.cluster.pairs import put_each
 from tests.support.cluster.cycles import remove
 from tests.support.cluster.fake_placement import FakePlacement

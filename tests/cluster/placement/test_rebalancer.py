@@ -6,19 +6,19 @@ from threading import Event
 
 import pytest
 
-from aeorsync.cluster.content_fetcher import ContentFetcher
-from aeorsync.cluster.placement import rebalancer as fetching
-from aeorsync.cluster.placement.confirmations import StorageConfirmations
-from aeorsync.cluster.placement.content_scan import iter_missing_old_versions
-from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Content
-from aeorsync.storage.changes.operations import FileState, copy, delete, put_file
-from aeorsync.storage.commit.replaced_versions import past_versions
-from aeorsync.storage.records.placement import Placement
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots import snapshots
+from aeorsync.node.cluster.content_fetcher import ContentFetcher
+from aeorsync.node.cluster.placement import rebalancer as fetching
+from aeorsync.node.cluster.placement.confirmations import StorageConfirmations
+from aeorsync.node.cluster.placement.content_scan import iter_missing_old_versions
+from aeorsync.node.cluster.placement.rebalancer import Rebalancer
+from aeorsync.node.storage.changes.operations import FileState, copy, delete, put_file
+from aeorsync.node.storage.commit.replaced_versions import past_versions
+from aeorsync.node.storage.records.placement import Placement
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots import snapshots
 from tests.support.cluster.placement import Story
 from tests.support.storage.repositories import memory_repository, put
 from tests.support.timing.clock import FakeClock

@@ -12,15 +12,15 @@ import psycopg
 import pytest
 from obstore.store import MemoryStore as Bucket
 
-from aeorsync.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.core.hashing import content_hash
+from aeorsync.node.cluster.placement.confirmations import StorageConfirmations
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
+from aeorsync.node.storage.maintenance.droppable_files import DroppableFiles
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.records.placement import PlacementGroup
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.shared.store import SharedStore
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.droppable_files import DroppableFiles
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.records.placement import PlacementGroup
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.shared.store import SharedStore
 from aeorsync.wire.holdings import HeldFile
 from tests.support.cluster.fake_placement import FakePlacement
 from tests.support.storage.postgres import PostgresServer, running_postgres

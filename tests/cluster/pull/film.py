@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from aeorsync.cluster.pull.cycle import run_cycle
+from aeorsync.node.cluster.pull.cycle import run_cycle
 from aeorsync.runtime.concurrency.throttle import Throttle
 from tests.cluster.pairs import MIB, content_of
 from tests.support.cluster.cycles import context, random_bytes

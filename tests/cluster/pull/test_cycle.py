@@ -5,12 +5,12 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.cluster.peers.records import PeerConnectionStore
-from aeorsync.cluster.pull.cycle import run_cycle
-from aeorsync.cluster.pull.plan import make_plan
 from aeorsync.core.versions import Entry, encode_entry
 from aeorsync.errors import BadRequestError, UnavailableError
-from aeorsync.storage.repository import Repository
+from aeorsync.node.cluster.peers.records import PeerConnectionStore
+from aeorsync.node.cluster.pull.cycle import run_cycle
+from aeorsync.node.cluster.pull.plan import make_plan
+from aeorsync.node.storage.repository import Repository
 from aeorsync.wire import framing
 from aeorsync.wire.brief import UnchangedReply, state_digest
 from aeorsync.wire.sync import DiffEnd, pack

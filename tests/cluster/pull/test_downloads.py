@@ -5,11 +5,11 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.cluster.content_fetcher import ContentFetcher
-from aeorsync.cluster.pull.downloads import Downloads
-from aeorsync.cluster.push import run_push
-from aeorsync.cluster.push_receiver import PushPolicy, PushReceiver
 from aeorsync.errors import UnavailableError
+from aeorsync.node.cluster.content_fetcher import ContentFetcher
+from aeorsync.node.cluster.pull.downloads import Downloads
+from aeorsync.node.cluster.push import run_push
+from aeorsync.node.cluster.push_receiver import PushPolicy, PushReceiver
 from tests.cluster.pairs import MIB, chunk_ids_of, content_of
 from tests.cluster.pull.film import ALONE_S, FAST, FILM, pull, remote_at, requested_share
 from tests.support.cluster.cycles import context

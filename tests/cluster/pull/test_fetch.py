@@ -5,13 +5,13 @@ from functools import partial
 
 import pytest
 
-from aeorsync.cluster.pull import transfer
 from aeorsync.core.paths import parse
 from aeorsync.errors import BadRequestError
-from aeorsync.storage.changes.operations import rename
-from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import FULL_DISK_GRACE_MS, StoredChunk
+from aeorsync.node.cluster.pull import transfer
+from aeorsync.node.storage.changes.operations import rename
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import FULL_DISK_GRACE_MS, StoredChunk
 from aeorsync.wire.deltas import Delta, encode_delta, parse_wants
 from aeorsync.wire.framing import Codec, encode_chunk
 from aeorsync.wire.sync import IDS_TYPE

@@ -7,10 +7,10 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.cluster.pull import file_hashes
-from aeorsync.cluster.pull.file_hashes import FileHashes
 from aeorsync.core.versions import Content
-from aeorsync.storage.repository import Repository
+from aeorsync.node.cluster.pull import file_hashes
+from aeorsync.node.cluster.pull.file_hashes import FileHashes
+from aeorsync.node.storage.repository import Repository
 from aeorsync.wire.limits import MAX_CHUNK
 from tests.cluster.pairs import MIB, chunk_ids_of, content_of
 from tests.support.cluster.cycles import put_large, random_bytes

@@ -8,17 +8,17 @@ from random import Random
 import httpx
 import pytest
 
-from aeorsync.cluster import push, push_receiver
-from aeorsync.cluster.pull import fetch, transfer
-from aeorsync.cluster.pull.cycle import run_cycle
-from aeorsync.cluster.push import run_push
-from aeorsync.cluster.push_receiver import PushPolicy
 from aeorsync.core.times import DAY_MS, HOUR_MS
 from aeorsync.errors import UnavailableError
-from aeorsync.storage.maintenance import unfinished_downloads
-from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import StoredChunk
+from aeorsync.node.cluster import push, push_receiver
+from aeorsync.node.cluster.pull import fetch, transfer
+from aeorsync.node.cluster.pull.cycle import run_cycle
+from aeorsync.node.cluster.push import run_push
+from aeorsync.node.cluster.push_receiver import PushPolicy
+from aeorsync.node.storage.maintenance import unfinished_downloads
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import StoredChunk
 from tests.support.cluster.cycles import context, cycle
 from tests.support.cluster.peer import Body, FakePeer, Frames
 from tests.support.storage.chunk_windows import PART_SIZE, put_parts, set_window

@@ -6,17 +6,17 @@ from random import Random
 
 import pytest
 
-from aeorsync.cluster import push_receiver
-from aeorsync.cluster.pull import fetch, lookup
-from aeorsync.cluster.pull.downloads import FailedFiles
-from aeorsync.cluster.push import run_push
-from aeorsync.cluster.push_receiver import PushPolicy
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.versions import Content
-from aeorsync.storage.commit.sweep_guard import SweepGuard
-from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import FULL_DISK_GRACE_MS
+from aeorsync.node.cluster import push_receiver
+from aeorsync.node.cluster.pull import fetch, lookup
+from aeorsync.node.cluster.pull.downloads import FailedFiles
+from aeorsync.node.cluster.push import run_push
+from aeorsync.node.cluster.push_receiver import PushPolicy
+from aeorsync.node.storage.commit.sweep_guard import SweepGuard
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import FULL_DISK_GRACE_MS
 from aeorsync.wire.deltas import encode_delta
 from aeorsync.wire.limits import MAX_FILE_CHUNKS
 from tests.cluster.pairs import content_of

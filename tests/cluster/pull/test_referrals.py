@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from aeorsync.cluster.pull.referrals import Referrals
+from aeorsync.node.cluster.pull.referrals import Referrals
 
 NAMES = [bytes([number]) * 32 for number in range(6)]
 

@@ -6,10 +6,10 @@ from unittest.mock import patch
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.cluster.pull import relays
-from aeorsync.cluster.pull.cycle import run_cycle
-from aeorsync.cluster.pull.downloads import Downloads
-from aeorsync.cluster.pull.referrals import Referrals
+from aeorsync.node.cluster.pull import relays
+from aeorsync.node.cluster.pull.cycle import run_cycle
+from aeorsync.node.cluster.pull.downloads import Downloads
+from aeorsync.node.cluster.pull.referrals import Referrals
 from aeorsync.wire.framing import Codec, encode_chunk
 from tests.cluster.pairs import MIB, chunk_ids_of
 from tests.cluster.pull.film import ALONE_S, FAST, FILM, remote_at, requested_share

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from aeorsync.cluster.pull.sources import ChunkSource, Claim
+from aeorsync.node.cluster.pull.sources import ChunkSource, Claim
 from tests.cluster.pairs import MIB
 from tests.support.timing.loops import now
 

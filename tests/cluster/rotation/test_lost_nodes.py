@@ -9,12 +9,12 @@ from msgspec.structs import replace
 
 from aeorsync.cli.admin.lost_nodes import NodeChoice
 from aeorsync.cli.admin.rotate_key import _make_rotation
-from aeorsync.cluster.peers.records import PeerConnectionStore
-from aeorsync.cluster.rotation.cleanup import apply_cleanup
-from aeorsync.cluster.rotation.follower import RotationFollower
 from aeorsync.core.auth.rotation import make_notice
-from aeorsync.storage.data_folder import DataFolder, open_repository
-from aeorsync.storage.rotation_files import KnownMember, Pin, RotationFiles
+from aeorsync.node.cluster.peers.records import PeerConnectionStore
+from aeorsync.node.cluster.rotation.cleanup import apply_cleanup
+from aeorsync.node.cluster.rotation.follower import RotationFollower
+from aeorsync.node.storage.data_folder import DataFolder, open_repository
+from aeorsync.node.storage.rotation_files import KnownMember, Pin, RotationFiles
 from tests.support.cluster.rotations import (
     CLEANUP,
     LOST,

@@ -4,12 +4,12 @@ import random
 
 import pytest
 
-from aeorsync.cluster.safety import inventory as inventories
-from aeorsync.cluster.safety.inventory import Inventory
-from aeorsync.cluster.safety.parts import split_digests
-from aeorsync.cluster.safety.tally import FileGroup, Tally
 from aeorsync.core.paths import parse
-from aeorsync.storage.changes.operations import delete
+from aeorsync.node.cluster.safety import inventory as inventories
+from aeorsync.node.cluster.safety.inventory import Inventory
+from aeorsync.node.cluster.safety.parts import split_digests
+from aeorsync.node.cluster.safety.tally import FileGroup, Tally
+from aeorsync.node.storage.changes.operations import delete
 from tests.support.storage.repositories import memory_repository, open_repository, pull, put
 
 

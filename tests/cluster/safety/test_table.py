@@ -1,7 +1,7 @@
 """A report counts only while its author confirms it, and reaches only those who need it."""
 
-from aeorsync.cluster.safety.exchange import ReportFollower
-from aeorsync.cluster.safety.table import ReportTable
+from aeorsync.node.cluster.safety.exchange import ReportFollower
+from aeorsync.node.cluster.safety.table import ReportTable
 from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.node_reports import NodeReport
 from aeorsync.wire.peers import HelloEvent

@@ -8,8 +8,8 @@ import sys
 import httpx
 import pytest
 
-from aeorsync.desktop.page import access, actions, links
-from aeorsync.desktop.page.server import PageServer
+from aeorsync.device.desktop.page import access, actions, links
+from aeorsync.device.desktop.page.server import PageServer
 from aeorsync.errors import BusyError, StartupError
 from tests.support.desktop.page import Computer
 
@@ -38,7 +38,9 @@ def test_a_link_expires(computer: Computer, monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def test_a_second_process_creates_a_link(computer: Computer) -> None:
-    source = "from aeorsync.desktop.page.links import create_link; print(create_link(), end='')"
+    source = (
+        "from aeorsync.device.desktop.page.links import create_link; print(create_link(), end='')"
+    )
     link = subprocess.check_output([sys.executable, "-c", source], text=True)
     assert computer.redeem(link).status_code == 200
 

@@ -10,10 +10,10 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from aeorsync.config.profiles import Profiles
-from aeorsync.desktop.page import commands
-from aeorsync.desktop.page.links import View, create_link
+from aeorsync.device.desktop.page import commands
+from aeorsync.device.desktop.page.links import View, create_link
+from aeorsync.device.service.folder_list import user_pauses
 from aeorsync.runtime import private_marker
-from aeorsync.service.folder_list import user_pauses
 from tests.support.console import browser as browsers
 from tests.support.console.actions import expect_text, press
 from tests.support.console.browser import (

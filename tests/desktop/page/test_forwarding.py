@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.profiles import Profiles
-from aeorsync.desktop.page import links
-from aeorsync.desktop.page.links import View
+from aeorsync.device.desktop.page import links
+from aeorsync.device.desktop.page.links import View
 from aeorsync.errors import StartupError
 from aeorsync.runtime import private_marker
 from tests.support.desktop.page import Computer, Folder, computer_with_page

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from aeorsync.service.folder_list import list_folders
+from aeorsync.device.service.folder_list import list_folders
 from tests.support.desktop.page import Computer, Folder
 from tests.support.nodes.processes import NodeProcess
 

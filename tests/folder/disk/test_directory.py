@@ -11,15 +11,15 @@ from unittest.mock import Mock
 
 import pytest
 
-from aeorsync.folder.disk.directory import Directory, EntryChangedError, NameCollisionError
-from aeorsync.folder.disk.root import (
+from aeorsync.device.folder.disk.directory import Directory, EntryChangedError, NameCollisionError
+from aeorsync.device.folder.disk.root import (
     BadNameError,
     ParentGoneError,
     SafeRoot,
     translate_disk_errors,
 )
-from aeorsync.runtime.system import files
-from aeorsync.runtime.system.linux import rename
+from aeorsync.system import files
+from aeorsync.system.linux import rename
 from tests.support.disks.name_folding import fold_case, strip_trailing_dots
 from tests.support.folders.local import change, put, texts
 from tests.support.restricted.selection import needs

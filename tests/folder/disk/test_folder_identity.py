@@ -8,13 +8,13 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.folder.disk import identity
-from aeorsync.folder.disk.identity import ID_FILE, RootId
-from aeorsync.folder.disk.root import RootGoneError, SafeRoot
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.watch.retry import keeps_folder_open
-from aeorsync.runtime.system import files
-from aeorsync.runtime.system.linux import mounts
+from aeorsync.device.folder.disk import identity
+from aeorsync.device.folder.disk.identity import ID_FILE, RootId
+from aeorsync.device.folder.disk.root import RootGoneError, SafeRoot
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.watch.retry import keeps_folder_open
+from aeorsync.system import files
+from aeorsync.system.linux import mounts
 from tests.support.folders.local import ScannedFolder
 
 

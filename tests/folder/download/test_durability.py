@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.folder.download import local_writer
-from aeorsync.runtime.system.linux import mounts, syncing
+from aeorsync.device.folder.download import local_writer
+from aeorsync.system.linux import mounts, syncing
 from tests.folder.scenarios import Person, create_and_sync
 from tests.support.restricted.selection import needs
 from tests.support.restricted.systems import Capability

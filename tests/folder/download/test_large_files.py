@@ -12,10 +12,10 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.core.chunks.chunking import MAX_CHUNK
+from aeorsync.device.folder import chunks
+from aeorsync.device.folder.download import large_files
+from aeorsync.device.folder.download.large_files import LargeDownload
 from aeorsync.errors import UnavailableError
-from aeorsync.folder import chunks
-from aeorsync.folder.download import large_files
-from aeorsync.folder.download.large_files import LargeDownload
 from aeorsync.runtime import randomness
 from tests.folder.scenarios import PersonFactory, are_equal, sync, sync_with_failure
 from tests.support.folders.synced_folders import SyncedFolder

@@ -7,12 +7,12 @@ from random import Random
 import pytest
 
 from aeorsync import AsyncClient
+from aeorsync.device.folder import transfers
+from aeorsync.device.folder.context import PassStats, UrgentChanges
+from aeorsync.device.folder.pair import ScanScope
+from aeorsync.device.folder.session import FolderSync
+from aeorsync.device.folder.sync_pass import SyncPass
 from aeorsync.errors import UnavailableError
-from aeorsync.folder import transfers
-from aeorsync.folder.context import PassStats, UrgentChanges
-from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.session import FolderSync
-from aeorsync.folder.sync_pass import SyncPass
 from aeorsync.wire.deltas import DeltaBases
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import KIB

@@ -5,10 +5,10 @@ from random import Random
 
 import pytest
 
-from aeorsync.folder.download.large_files import LargeDownload
-from aeorsync.folder.download.local_writer import DownloadBatch
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.pair import ScanScope
+from aeorsync.device.folder.download.large_files import LargeDownload
+from aeorsync.device.folder.download.local_writer import DownloadBatch
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.pair import ScanScope
 from tests.folder.scenarios import (
     Person,
     are_equal,

@@ -3,9 +3,9 @@
 from pathlib import Path
 
 from aeorsync.core.versions import Kind
-from aeorsync.folder.download.respelling import _move_directory_records
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.local import ConflictCopy, Fingerprint
+from aeorsync.device.folder.download.respelling import _move_directory_records
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.local import ConflictCopy, Fingerprint
 
 
 def test_conflict_copy_records_move_to_the_new_directory_name(tmp_path: Path) -> None:

@@ -5,9 +5,9 @@ from itertools import product
 import pytest
 
 from aeorsync.core.delete_limit import DeleteLimit
-from aeorsync.folder.guard.deletion_rules import Limits, SideFacts, Verdict, decide, judge
-from aeorsync.folder.guard.holds import HeldPaths
-from aeorsync.folder.ledger.recent import RecentDeletion
+from aeorsync.device.folder.guard.deletion_rules import Limits, SideFacts, Verdict, decide, judge
+from aeorsync.device.folder.guard.holds import HeldPaths
+from aeorsync.device.folder.ledger.recent import RecentDeletion
 
 FILES_IN_FOLDER = 100
 NOW_MS = 1_800_000_000_000

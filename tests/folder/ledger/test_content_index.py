@@ -12,11 +12,11 @@ import pytest
 
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind
-from aeorsync.folder.ledger import content_index
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.recent import RecentDeletion
-from aeorsync.folder.model.events import Side
-from aeorsync.folder.model.local import Fingerprint, SyncedState
+from aeorsync.device.folder.ledger import content_index
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.ledger.recent import RecentDeletion
+from aeorsync.device.folder.model.events import Side
+from aeorsync.device.folder.model.local import Fingerprint, SyncedState
 
 COMMIT_SIZE = 1000
 FILE_COUNT = 20_000

@@ -10,11 +10,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from aeorsync.core.versions import Kind
-from aeorsync.folder.ledger.database import LedgerWriteError
-from aeorsync.folder.ledger.journal import ChangeKind, PathRecords, Release
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.local import Fingerprint, SyncedState
-from aeorsync.folder.model.steps import SentChange
+from aeorsync.device.folder.ledger.database import LedgerWriteError
+from aeorsync.device.folder.ledger.journal import ChangeKind, PathRecords, Release
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.local import Fingerprint, SyncedState
+from aeorsync.device.folder.model.steps import SentChange
 
 DAY_NS = 86_400 * 1_000_000_000
 FINGERPRINT_FIELDS = (2, 5, 7, 9, 11, True)

@@ -8,18 +8,18 @@ from pathlib import Path
 
 import pytest
 
+from aeorsync.device.folder.ledger.lock import FolderLock
+from aeorsync.device.folder.ledger.registry import FolderRecord
+from aeorsync.device.folder.model.events import Cause
+from aeorsync.device.folder.watch.retry import cause_of
+from aeorsync.device.service.failures import exit_code, is_permanent
 from aeorsync.errors import AeorError, BusyError
-from aeorsync.folder.ledger.lock import FolderLock
-from aeorsync.folder.ledger.registry import FolderRecord
-from aeorsync.folder.model.events import Cause
-from aeorsync.folder.watch.retry import cause_of
-from aeorsync.service.failures import exit_code, is_permanent
 from tests.folder.scenarios import Person
 
 HOLD_LOCK_SCRIPT = """
 import os, sys
 from pathlib import Path
-from aeorsync.folder.ledger.lock import FolderLock
+from aeorsync.device.folder.ledger.lock import FolderLock
 folder = Path(f"/proc/self/fd/{sys.argv[1]}")
 os.setuid(int(sys.argv[2]))
 lock = FolderLock(folder, "cluster /docs")

@@ -1,7 +1,7 @@
 """Each node is told once about each item that has vanished."""
 
-from aeorsync.folder.ledger import receipts
-from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.ledger import receipts
+from aeorsync.device.folder.ledger.ledger import Ledger
 
 NAS, ATTIC = 1, 2
 

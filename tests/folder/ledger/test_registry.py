@@ -7,7 +7,12 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.folder.ledger.registry import FolderRecord, FolderState, StatusRecord, StoredProblem
+from aeorsync.device.folder.ledger.registry import (
+    FolderRecord,
+    FolderState,
+    StatusRecord,
+    StoredProblem,
+)
 from tests.support.disks.small_disk import fill_disk, tmpfs
 
 

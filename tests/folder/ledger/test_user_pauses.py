@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.folder.ledger.user_pauses import METERED_PAUSE_S, PauseReason, Pauses
+from aeorsync.device.folder.ledger.user_pauses import METERED_PAUSE_S, PauseReason, Pauses
 from tests.support.timing.clock import FakeClock
 
 A, B = Path("/a"), Path("/b")

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 from blake3 import blake3
 
-from aeorsync.folder.ledger.registry import FolderRecord
-from aeorsync.folder.lending.switch import request_lending
+from aeorsync.device.folder.ledger.registry import FolderRecord
+from aeorsync.device.folder.lending.switch import request_lending
 from tests.folder.scenarios import NO_DELETE_LIMIT, Person
 from tests.support.disks import mounts
 from tests.support.nodes.processes import NodeProcess, await_peer_connections, wait_until

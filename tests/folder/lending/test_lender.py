@@ -14,16 +14,16 @@ import pytest
 from msgspec.structs import replace
 
 from aeorsync.client.calls.sync import SyncCalls
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.ledger.registry import FolderRecord
+from aeorsync.device.folder.lending import measure as measuring
+from aeorsync.device.folder.lending import space
+from aeorsync.device.folder.lending.lender import Lender
+from aeorsync.device.folder.lending.measure import Sharing, measure
+from aeorsync.device.folder.lending.probe import Probe, probe
+from aeorsync.device.folder.lending.switch import has_lent_all, is_lending, request_lending
+from aeorsync.device.folder.model.events import Noted, Phase, Progress
 from aeorsync.errors import ConflictError, RateLimitedError, UnavailableError
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.ledger.registry import FolderRecord
-from aeorsync.folder.lending import measure as measuring
-from aeorsync.folder.lending import space
-from aeorsync.folder.lending.lender import Lender
-from aeorsync.folder.lending.measure import Sharing, measure
-from aeorsync.folder.lending.probe import Probe, probe
-from aeorsync.folder.lending.switch import has_lent_all, is_lending, request_lending
-from aeorsync.folder.model.events import Noted, Phase, Progress
 from aeorsync.wire.clones import ClonePiece, CloneReply
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from itertools import accumulate
 
-from aeorsync.folder.lending.pieces import split_into_pieces, split_into_requests
-from aeorsync.folder.model.local import ChunkRange
+from aeorsync.device.folder.lending.pieces import split_into_pieces, split_into_requests
+from aeorsync.device.folder.model.local import ChunkRange
 from aeorsync.wire.limits import KIB, MIB
 
 

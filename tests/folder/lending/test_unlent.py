@@ -3,9 +3,9 @@
 import pytest
 
 from aeorsync.core.versions import Kind
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.lending.unlent import UnlentContents
-from aeorsync.folder.model.local import Fingerprint, SyncedState
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.lending.unlent import UnlentContents
+from aeorsync.device.folder.model.local import Fingerprint, SyncedState
 
 
 def file(content: bytes, size: int = 65_536) -> SyncedState:

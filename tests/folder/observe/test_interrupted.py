@@ -13,18 +13,18 @@ import pytest
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.versions import Kind
+from aeorsync.device.folder.context import PassContext, synced_states_after_commit
+from aeorsync.device.folder.disk.root import RootGoneError
+from aeorsync.device.folder.download.local_writer import LocalWriter, StateUpdates
+from aeorsync.device.folder.download.pull import _Pull
+from aeorsync.device.folder.model.local import SyncedState
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.model.remote import RemoteScope
+from aeorsync.device.folder.model.steps import Download, SentChange
+from aeorsync.device.folder.pair import ScanScope
+from aeorsync.device.folder.session import FolderSync
+from aeorsync.device.folder.stages.collect import ChangeCollector
 from aeorsync.errors import BadRequestError, NotFoundError, OverloadedError, UnavailableError
-from aeorsync.folder.context import PassContext, synced_states_after_commit
-from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.download.local_writer import LocalWriter, StateUpdates
-from aeorsync.folder.download.pull import _Pull
-from aeorsync.folder.model.local import SyncedState
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.model.remote import RemoteScope
-from aeorsync.folder.model.steps import Download, SentChange
-from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.session import FolderSync
-from aeorsync.folder.stages.collect import ChangeCollector
 from aeorsync.runtime import randomness
 from aeorsync.wire.blobs import CommitReply, CommittedPath
 from tests.folder.scenarios import (
@@ -296,7 +296,7 @@ def test_commits_without_response_are_queried_in_order(
     a.sync()
     a.delete("thing")
     a.write("thing", "a file now")
-    monkeypatch.setattr("aeorsync.folder.upload.push.MAX_CHANGES_PER_COMMIT", 1)
+    monkeypatch.setattr("aeorsync.device.folder.upload.push.MAX_CHANGES_PER_COMMIT", 1)
     falling = itertools.count(1 << 60, -1)
     monkeypatch.setattr(randomness, "token_hex", lambda size: f"{next(falling):0{2 * size}x}")
     sent = record_calls(monkeypatch, SyncCalls, "commit")

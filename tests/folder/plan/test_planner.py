@@ -4,10 +4,10 @@ import pytest
 
 from aeorsync.core.reconcile import SyncPolicy
 from aeorsync.core.versions import Kind
-from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import ConflictCopy, Fingerprint, LocalChange, SyncedState
-from aeorsync.folder.model.remote import RemoteState
-from aeorsync.folder.plan.planner import UNCHANGED, Planner
+from aeorsync.device.folder.model.events import ProblemReason
+from aeorsync.device.folder.model.local import ConflictCopy, Fingerprint, LocalChange, SyncedState
+from aeorsync.device.folder.model.remote import RemoteState
+from aeorsync.device.folder.plan.planner import UNCHANGED, Planner
 
 FINGERPRINT = Fingerprint(Kind.FILE, 3, 1, 1, 1)
 SYNCED = SyncedState(FINGERPRINT, 1, b"old", b"", "etag", "v1")

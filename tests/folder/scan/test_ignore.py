@@ -5,12 +5,12 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.scan import ignore
-from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, MAX_FILE_SIZE, Ignore, PathFilter
-from aeorsync.folder.scan.patterns import MAX_PATTERNS, parse
-from aeorsync.runtime.system import files, volumes
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.model.events import ProblemReason
+from aeorsync.device.folder.scan import ignore
+from aeorsync.device.folder.scan.ignore import IGNORE_FILE_NAME, MAX_FILE_SIZE, Ignore, PathFilter
+from aeorsync.device.folder.scan.patterns import MAX_PATTERNS, parse
+from aeorsync.system import files, volumes
 from tests.support.folders.local import ScannedFolder
 from tests.support.restricted.selection import needs
 from tests.support.restricted.systems import Capability

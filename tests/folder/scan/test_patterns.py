@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, Ignore, PathFilter
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.scan.ignore import IGNORE_FILE_NAME, Ignore, PathFilter
 
 SOME_NAMES = r"a b ab A B1 x.txt keep.log a.log logs sub [a] #x !y b- a] 1 a\b a* ? .a z"
 SOME_PIECES = r"""

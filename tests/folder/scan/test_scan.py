@@ -17,12 +17,12 @@ from hypothesis import strategies as st
 
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind
-from aeorsync.folder.disk.root import RootGoneError, SafeRoot
-from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.local import ConflictCopy, LocalChange
-from aeorsync.folder.scan import listing
-from aeorsync.folder.scan import scan as scan_module
-from aeorsync.folder.scan.listing import Listing
+from aeorsync.device.folder.disk.root import RootGoneError, SafeRoot
+from aeorsync.device.folder.model.events import ProblemReason
+from aeorsync.device.folder.model.local import ConflictCopy, LocalChange
+from aeorsync.device.folder.scan import listing
+from aeorsync.device.folder.scan import scan as scan_module
+from aeorsync.device.folder.scan.listing import Listing
 from tests.folder.scenarios import record_calls
 from tests.support.folders.local import ScannedFolder
 from tests.support.restricted.selection import needs
@@ -98,7 +98,7 @@ def test_an_edit_in_the_very_same_tick_is_found(
     fake = SimpleNamespace(**vars(os))
     fake.stat = lambda *given, **more: still(os.stat(*given, **more))
     fake.fstat = lambda handle: still(os.fstat(handle))
-    monkeypatch.setattr("aeorsync.runtime.system.posix.files.os", fake)
+    monkeypatch.setattr("aeorsync.system.posix.files.os", fake)
     for text in (b"one", b"two", b"six", b"ten"):
         (world.path / "file").write_bytes(text)
         found = world.scan()

@@ -2,12 +2,12 @@
 
 from unittest.mock import Mock, patch
 
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, Ignore, PathFilter
-from aeorsync.folder.watch.events import EventReader
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.scan.ignore import IGNORE_FILE_NAME, Ignore, PathFilter
+from aeorsync.device.folder.watch.events import EventReader
 from aeorsync.runtime import private_marker
-from aeorsync.runtime.system import changes
-from aeorsync.runtime.system.interface.changes import FileChange, PathEvent
+from aeorsync.system import changes
+from aeorsync.system.interface.changes import FileChange, PathEvent
 
 CHANGED, WRITING = FileChange.CHANGED, FileChange.WRITING
 

@@ -2,11 +2,11 @@
 
 import pytest
 
+from aeorsync.device.folder.disk.root import RootGoneError
+from aeorsync.device.folder.model.events import Blocked, Event, Offline, Resumed, discard_event
+from aeorsync.device.folder.watch import retry
+from aeorsync.device.folder.watch.retry import Retry
 from aeorsync.errors import DeniedError, RateLimitedError, UnavailableError
-from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.model.events import Blocked, Event, Offline, Resumed, discard_event
-from aeorsync.folder.watch import retry
-from aeorsync.folder.watch.retry import Retry
 
 
 @pytest.fixture(autouse=True)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from aeorsync.folder.watch.scan_interval import ScanInterval
+from aeorsync.device.folder.watch.scan_interval import ScanInterval
 
 Measure = Callable[..., ScanInterval]
 

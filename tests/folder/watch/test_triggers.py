@@ -2,10 +2,10 @@
 
 import pytest
 
-from aeorsync.folder.context import RemainingWork
-from aeorsync.folder.model.events import Problem, ProblemReason
-from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.watch.triggers import (
+from aeorsync.device.folder.context import RemainingWork
+from aeorsync.device.folder.model.events import Problem, ProblemReason
+from aeorsync.device.folder.pair import ScanScope
+from aeorsync.device.folder.watch.triggers import (
     MAX_CHANGING_RETRY_S,
     MAX_OWN_CHANGES_DELAY_S,
     MAX_PATHS_PER_PASS,

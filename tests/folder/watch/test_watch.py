@@ -13,13 +13,13 @@ from unittest.mock import Mock, patch
 
 import pytest
 
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.model.events import Problem
-from aeorsync.folder.watch import watch as watch_module
-from aeorsync.folder.watch.reported import ReportedChanges
-from aeorsync.folder.watch.watch import SMALL_BURST_PATHS, FolderWatcher, WatchTiming
-from aeorsync.runtime.system.interface.changes import FileChange
-from aeorsync.runtime.system.linux import inotify, mounts
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.model.events import Problem
+from aeorsync.device.folder.watch import watch as watch_module
+from aeorsync.device.folder.watch.reported import ReportedChanges
+from aeorsync.device.folder.watch.watch import SMALL_BURST_PATHS, FolderWatcher, WatchTiming
+from aeorsync.system.interface.changes import FileChange
+from aeorsync.system.linux import inotify, mounts
 from tests.support.messages import assert_mentions
 from tests.support.restricted.selection import needs
 from tests.support.restricted.systems import Capability

@@ -8,7 +8,7 @@ import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.folder.ledger.registry import FolderRegistry, StatusRecord
+from aeorsync.device.folder.ledger.registry import FolderRegistry, StatusRecord
 from tests.support.commands.processes import Run, aeorsync, refused_start, told
 from tests.support.nodes.idle import await_idle
 from tests.support.nodes.processes import (

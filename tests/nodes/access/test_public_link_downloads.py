@@ -11,7 +11,7 @@ from urllib.parse import quote, urlsplit
 
 import pytest
 
-from aeorsync.api.state.unfinished_downloads import MAX_COPIES
+from aeorsync.node.api.state.unfinished_downloads import MAX_COPIES
 from tests.support.nodes.processes import NodeProcess, wait_until
 
 MIB = 1 << 20

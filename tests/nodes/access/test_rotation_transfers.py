@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.errors import BadRequestError
-from aeorsync.storage.backup.state import read_state
+from aeorsync.node.storage.backup.state import read_state
 from tests.support.api.apps import FILES, UPLOADS
 from tests.support.commands.processes import aeorsync
 from tests.support.loopback.relay import Relay
@@ -82,7 +82,7 @@ def test_running_transfers_finish_with_the_same_bytes(tmp_path):
 def test_the_next_automatic_backup_has_the_new_key_and_no_key_of_the_node(tmp_path):
     backup, restored = tmp_path / "usb", tmp_path / "restored"
     without_pauses = patched(
-        "import aeorsync.server.automatic_backup as backup",
+        "import aeorsync.node.server.automatic_backup as backup",
         "backup._MIN_PAUSE_S = backup._MAX_PAUSE_S = 0.2",
     )
     with NodeProcess(tmp_path / "data", **without_pauses) as node:

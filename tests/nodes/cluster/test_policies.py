@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.options import Options
+from aeorsync.device.folder.model.events import ProblemReason
+from aeorsync.device.folder.model.options import Options
 from tests.support.commands.processes import SOON, Run, backup, pull_twice, put_back, told
 from tests.support.folders.synced_folders import SyncedFolder
 from tests.support.messages import assert_mentions

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cluster.connections import loops
+from aeorsync.node.cluster.connections import loops
 from tests.support.commands.processes import hidden_pair, seconds_until
 from tests.support.nodes.processes import NodeProcess, Pair, have_same_tree, wait_until
 from tests.support.seeded import seeded_bytes

@@ -8,10 +8,10 @@ import pytest
 
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.tree.merkle import edit
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.store.base import Commit
-from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.tree.views import NodeCache
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.store.base import Commit
+from aeorsync.node.storage.store.embedded import EmbeddedStore
+from aeorsync.node.storage.tree.views import NodeCache
 from tests.support.commands.processes import SOON
 from tests.support.nodes.idle import await_idle
 from tests.support.nodes.processes import (

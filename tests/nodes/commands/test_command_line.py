@@ -330,7 +330,7 @@ def test_du_shows_the_trash_apart_from_the_files(run: Run) -> None:
 
 def test_status_of_a_full_node_shows_the_size_of_the_trash(run: Run, tmp_path: Path) -> None:
     always_full = patched(
-        "from aeorsync.api.state import data_disk; data_disk.DEGRADED_USAGE = -1"
+        "from aeorsync.node.api.state import data_disk; data_disk.DEGRADED_USAGE = -1"
     )
     with NodeProcess(tmp_path / "full", **always_full) as full:
         login = {"AEORSYNC_URL": full.url, "AEORSYNC_KEY": full.key or ""}

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.desktop.page import links
-from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.device.desktop.page import links
+from aeorsync.device.folder.ledger.ledger import Ledger
 from tests.support.commands.command_runner import commands_in_one_process, runner
 from tests.support.desktop.page import Computer, computer_with_page
 from tests.support.nodes.processes import NodeProcess

@@ -118,7 +118,7 @@ def test_closed_output_pipe_does_not_abort_a_pass(
 
 
 def test_program_with_a_non_utf8_filesystem_encoding_is_refused(western: dict[str, str]) -> None:
-    code = "from aeorsync.folder.disk.names import require_utf8; require_utf8()"
+    code = "from aeorsync.device.folder.disk.names import require_utf8; require_utf8()"
     done = subprocess.run(
         [sys.executable, "-c", code],
         capture_output=True,

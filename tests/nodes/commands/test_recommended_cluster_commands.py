@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cluster.members.absence import FROM_OTHER_CLUSTER
 from aeorsync.config.settings import Exit
-from aeorsync.storage.data_folder import DataFolder, open_repository
+from aeorsync.node.cluster.members.absence import FROM_OTHER_CLUSTER
+from aeorsync.node.storage.data_folder import DataFolder, open_repository
 from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.processes import SOON, Run, absence, told
 from tests.support.commands.recommended import advice, make_conflict
@@ -152,7 +152,7 @@ def test_a_node_that_seems_lost_is_removed_and_comes_back_as_recommended(
 ) -> None:
     a, b = two
     a.environment |= patched(
-        "from aeorsync.api.attention import node_entries",
+        "from aeorsync.node.api.attention import node_entries",
         "node_entries.LONG_OFFLINE_MS = node_entries._MIN_OFFLINE_MS = -1",
     )
     a.kill()
@@ -178,7 +178,7 @@ def test_copy_of_a_running_node_becomes_a_separate_node_as_recommended(
     run: Run, tmp_path: Path
 ) -> None:
     # Stop the first node from waiting a minute before it treats a second process as a copy.
-    patch = "from aeorsync.cluster.members import roster\nroster.LATE_REQUEST_GRACE_S = -1"
+    patch = "from aeorsync.node.cluster.members import roster\nroster.LATE_REQUEST_GRACE_S = -1"
     with (
         NodeProcess(tmp_path / "a", *SOON, **patched(patch)) as a,
         a.start_peer(tmp_path / "b", *SOON) as b,

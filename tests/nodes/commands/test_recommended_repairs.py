@@ -10,8 +10,8 @@ from aeorsync import Client, NotFoundError
 from aeorsync.client.private.conversion import STAGING_SUFFIX
 from aeorsync.client.private.renewal import _OLD_STORE_SUFFIX
 from aeorsync.config.settings import Exit
-from aeorsync.folder.ledger import private_key
-from aeorsync.storage.data_folder import DataFolder
+from aeorsync.device.folder.ledger import private_key
+from aeorsync.node.storage.data_folder import DataFolder
 from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.processes import Run, told
 from tests.support.commands.recommended import advice, diary, plain, refusal, there

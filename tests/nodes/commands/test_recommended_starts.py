@@ -14,7 +14,7 @@ import pytest
 from aeorsync import Client
 from aeorsync.config.settings import Exit
 from aeorsync.errors import CorruptError
-from aeorsync.storage.transfer.moving import StoreMove
+from aeorsync.node.storage.transfer.moving import StoreMove
 from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.machines import SYSTEMCTL, Make, machine
 from tests.support.commands.processes import COMMAND, Run, refused_start, told

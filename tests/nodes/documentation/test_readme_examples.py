@@ -51,7 +51,7 @@ class Session:
     def start_node(self, command: str) -> None:
         shell = ["/bin/bash", "-c", f"cd {shlex.quote(str(self.folder))} && exec {command}"]
         terminal = self.terminals.enter_context(Terminal(shell, self.environment))
-        terminal.await_text("aeorsync.server.node")  # logged after the root key is saved
+        terminal.await_text("aeorsync.node.server.node")  # logged after the root key is saved
 
     def check(self, command: str, expected: str) -> None:
         hashes = self.output_matcher.names

@@ -8,7 +8,7 @@ from typing import cast
 import pytest
 
 from aeorsync.core.chunks.chunking import PLAIN
-from aeorsync.storage.store.embedded import EmbeddedStore
+from aeorsync.node.storage.store.embedded import EmbeddedStore
 from tests.support.commands.processes import aeorsync
 from tests.support.disks import mounts
 from tests.support.nodes.processes import NodeProcess

@@ -15,7 +15,7 @@ import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.storage.store.database import Database
+from aeorsync.node.storage.store.database import Database
 from tests.support.commands.processes import aeorsync, refused_start, start_command
 from tests.support.loopback.ports import free_port
 from tests.support.nodes.processes import NodeProcess, is_active, service, wait_until
@@ -215,7 +215,7 @@ def test_the_root_key_of_a_first_start_that_failed_is_shown_by_the_next(
     tmp_path: Path, *, has_identity: bool
 ) -> None:
     flags = ("--auth", f"file://{tmp_path}/identity") if has_identity else ()
-    failing = "import aeorsync.server.node as n, os; n.NodeTls = lambda *_: os._exit(9);"
+    failing = "import aeorsync.node.server.node as n, os; n.NodeTls = lambda *_: os._exit(9);"
     command = [sys.executable, "-c", f"{failing} import aeorsync.__main__ as m; m.main()", "start"]
     command += ["-D", str(tmp_path / "a"), "--host", "127.0.0.1", "--port", "0", *flags]
     assert subprocess.run(command, check=False, capture_output=True).returncode == 9

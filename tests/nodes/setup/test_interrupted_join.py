@@ -118,9 +118,9 @@ def test_join_is_repeated_with_a_new_id_if_the_admitted_one_was_removed(
 @pytest.mark.parametrize(
     ("module", "function"),
     [
-        ("aeorsync.cluster.members.roster", "Roster.admit"),
-        ("aeorsync.cluster.member", "Member.add_peer"),
-        ("aeorsync.api.cluster.joining", "_write_join_record"),
+        ("aeorsync.node.cluster.members.roster", "Roster.admit"),
+        ("aeorsync.node.cluster.member", "Member.add_peer"),
+        ("aeorsync.node.api.cluster.joining", "_write_join_record"),
     ],
     ids=["member", "connection", "audit"],
 )
@@ -142,9 +142,9 @@ def test_join_can_be_repeated_after_the_joining_node_was_killed_at_each_step(
 ) -> None:
     steps = (
         ("aeorsync.remote.peer", "PeerClient.join"),
-        ("aeorsync.cluster.acknowledgements.voters", "OwnVote.begin_joining"),
-        ("aeorsync.cluster.members.roster", "Roster.admit"),
-        ("aeorsync.cluster.member", "Member.add_peer"),
+        ("aeorsync.node.cluster.acknowledgements.voters", "OwnVote.begin_joining"),
+        ("aeorsync.node.cluster.members.roster", "Roster.admit"),
+        ("aeorsync.node.cluster.member", "Member.add_peer"),
     )
     for step in steps:
         with pytest.raises(NodeFailedError) as failure:
@@ -159,7 +159,7 @@ def test_a_slowly_starting_node_is_not_complete_before_its_first_sync(
 ) -> None:
     # A node checks its vote in the background when it starts. Here, it knows no member by then.
     late_check = patched(
-        "import asyncio; from aeorsync.cluster.member import Member",
+        "import asyncio; from aeorsync.node.cluster.member import Member",
         "async def connect(member, *arguments, connect=Member.admit_and_connect):",
         "    check = asyncio.create_task(member.guarantees.vote.start_voting_if_ready())",
         "    await asyncio.wait([check], timeout=1)",

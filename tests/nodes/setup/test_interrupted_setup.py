@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.storage.data_folder import DataFolder
+from aeorsync.node.storage.data_folder import DataFolder
 from tests.support.commands.machines import SYSTEMCTL, Machine, Make, machine
 from tests.support.commands.processes import COMMAND
 from tests.support.commands.terminal import Terminal

@@ -97,7 +97,7 @@ def test_a_service_backs_up_an_access_change_and_reports_a_forbidden_destination
         return node.get("/sync/status")["backup"]
 
     without_pauses = (
-        "import runpy, aeorsync.server.automatic_backup as backup;"
+        "import runpy, aeorsync.node.server.automatic_backup as backup;"
         "backup._MIN_PAUSE_S = backup._MAX_PAUSE_S = 0.2;"
         "runpy.run_module('aeorsync', run_name='__main__')"
     )

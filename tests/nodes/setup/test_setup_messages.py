@@ -32,8 +32,8 @@ folder_setup.find_folder_record = find_before_the_service_has_it
 """
 CLOSE_THE_FOLDER_BRIEFLY = """
 import time
-from aeorsync.folder.ledger.registry import FolderRecord
-from aeorsync.service import runner
+from aeorsync.device.folder.ledger.registry import FolderRecord
+from aeorsync.device.service import runner
 
 exit_code, is_running, reopens_at = runner.exit_code, FolderRecord.is_running.fget, 0
 
@@ -47,7 +47,7 @@ FolderRecord.is_running = property(lambda one: time.monotonic() > reopens_at and
 """
 ROOM_FOR_5000_BYTES = """
 from aeorsync.cli.devices import large_shares
-from aeorsync.folder.disk.root import SafeRoot
+from aeorsync.device.folder.disk.root import SafeRoot
 
 large_shares.LARGE_SHARE_BYTES = 2500
 large_shares._free_space = lambda local: 5000

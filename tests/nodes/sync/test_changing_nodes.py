@@ -6,9 +6,9 @@ from contextlib import ExitStack
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.folder.ledger.registry import FolderRecord
-from aeorsync.folder.lending.switch import request_lending
-from aeorsync.service.failures import NODE_CHANGED_MESSAGE
+from aeorsync.device.folder.ledger.registry import FolderRecord
+from aeorsync.device.folder.lending.switch import request_lending
+from aeorsync.device.service.failures import NODE_CHANGED_MESSAGE
 from tests.support.loopback.relay import Relay
 from tests.support.messages import assert_mentions
 from tests.support.nodes.idle import await_idle
@@ -55,7 +55,9 @@ def logged_in(stack, tmp_path, name, node, *flags, url=None):
 
 def start_as_if_alone_for_long(node):
     """Start a node that no longer expects its peers, and so does not know that it lags."""
-    node.environment |= patched("import aeorsync.cluster.peers.lag as m; m.RECONNECT_GRACE_MS = 0")
+    node.environment |= patched(
+        "import aeorsync.node.cluster.peers.lag as m; m.RECONNECT_GRACE_MS = 0"
+    )
     node.start()
 
 
@@ -148,7 +150,7 @@ def test_lagging_node_does_not_roll_back_a_folder_that_only_downloads(
     assert contents(mirror) == expected, done.stdout
 
     # A watching client resumes by itself when the node has caught up.
-    recheck_soon = "import aeorsync.folder.session as m; m._HELD_RECHECK_S = 1"
+    recheck_soon = "import aeorsync.device.folder.session as m; m._HELD_RECHECK_S = 1"
     mirror.environment |= patched(FAST_KDF, recheck_soon)
     mirror.start()
     wait_until(lambda: any(one["event"] == "pass-ended" for one in mirror.events()), 25)

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from aeorsync import __version__
-from aeorsync.folder.ledger import pause
-from aeorsync.folder.ledger.registry import FolderRegistry
+from aeorsync.device.folder.ledger import pause
+from aeorsync.device.folder.ledger.registry import FolderRegistry
 from tests.support.commands.processes import hidden_pair
 from tests.support.nodes.idle import await_idle
 from tests.support.nodes.processes import NodeProcess, Pair, wait_until

@@ -10,8 +10,8 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.config.settings import Exit
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.moves import synced_path
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.moves import synced_path
 from tests.support.commands.command_runner import commands_in_one_process, runner
 from tests.support.commands.machines import Machine
 from tests.support.folders.synced_folders import SyncedFolder

@@ -7,7 +7,7 @@ import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
-from aeorsync.folder.ledger.registry import ARRIVAL_SUFFIX, DEPARTURE_SUFFIX
+from aeorsync.device.folder.ledger.registry import ARRIVAL_SUFFIX, DEPARTURE_SUFFIX
 from tests.folder.scenarios import back_up_node, restore_node
 from tests.support.api.public_links import CURL
 from tests.support.commands.command_runner import commands_in_one_process, runner

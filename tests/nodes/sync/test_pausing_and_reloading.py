@@ -15,13 +15,13 @@ from aeorsync import Client as Library
 from aeorsync.config import folders
 from aeorsync.config.values import Exit
 from aeorsync.core.private.slots import Kdf
+from aeorsync.device.folder.disk.directory import Directory
+from aeorsync.device.folder.download.free_space import FreedSpace
+from aeorsync.device.folder.ledger.registry import FolderState
+from aeorsync.device.service.folder_list import list_folders, user_pauses
+from aeorsync.device.service.folder_status import ClientState, FolderStatus
+from aeorsync.device.service.free_space import free_space
 from aeorsync.errors import ConflictError
-from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.download.free_space import FreedSpace
-from aeorsync.folder.ledger.registry import FolderState
-from aeorsync.service.folder_list import list_folders, user_pauses
-from aeorsync.service.folder_status import ClientState, FolderStatus
-from aeorsync.service.free_space import free_space
 from tests.support.nodes.processes import NodeProcess, wait_until
 from tests.support.private.fast_kdf import derive_keys
 from tests.support.processes.patches import FAST_KDF, patched

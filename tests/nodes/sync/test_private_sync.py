@@ -14,7 +14,7 @@ from pathlib import Path
 
 from aeorsync import Client
 from aeorsync.core.private.slots import Kdf
-from aeorsync.folder.ledger.private_key import FILE
+from aeorsync.device.folder.ledger.private_key import FILE
 from tests.support.commands.private_folders import NAME, TEXT, home, is_on_the_node
 from tests.support.commands.processes import COMMAND, aeorsync
 from tests.support.commands.terminal import Terminal

@@ -23,15 +23,15 @@ from aeorsync.cli.sync.command import FolderFlags, folder_from_arguments
 from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.cli.sync.status import show_status
 from aeorsync.config.settings import Exit, TargetNode
-from aeorsync.folder.disk import identity
-from aeorsync.folder.ledger import heartbeat, pause
-from aeorsync.folder.ledger.lock import PairLock, lock_path
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry
-from aeorsync.folder.model.events import Noted
-from aeorsync.service.folder_group import run_until_first_done
-from aeorsync.service.folder_status import ClientState, FolderStatus, read_status
-from aeorsync.service.status_writer import StatusWriter
-from aeorsync.service.watcher import Watcher
+from aeorsync.device.folder.disk import identity
+from aeorsync.device.folder.ledger import heartbeat, pause
+from aeorsync.device.folder.ledger.lock import PairLock, lock_path
+from aeorsync.device.folder.ledger.registry import FolderRecord, FolderRegistry
+from aeorsync.device.folder.model.events import Noted
+from aeorsync.device.service.folder_group import run_until_first_done
+from aeorsync.device.service.folder_status import ClientState, FolderStatus, read_status
+from aeorsync.device.service.status_writer import StatusWriter
+from aeorsync.device.service.watcher import Watcher
 from tests.support.disks.small_disk import tmpfs
 from tests.support.loopback.relay import Relay
 from tests.support.messages import assert_mentions

@@ -15,11 +15,11 @@ from typing import Any
 
 import pytest
 
-from aeorsync.runtime.system import fallbacks
-from aeorsync.runtime.system.interface.changes import FileChange
-from aeorsync.runtime.system.interface.files import ExchangeUnsupportedError
-from aeorsync.runtime.system.macos import changes, files, network, processes, user, volumes
-from aeorsync.runtime.system.macos.native import (
+from aeorsync.system import fallbacks
+from aeorsync.system.interface.changes import FileChange
+from aeorsync.system.interface.files import ExchangeUnsupportedError
+from aeorsync.system.macos import changes, files, network, processes, user, volumes
+from aeorsync.system.macos.native import (
     access_lists,
     attributes,
     feature,

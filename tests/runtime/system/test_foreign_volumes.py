@@ -13,10 +13,10 @@ from aeorsync.client.calls.downloads import PartialDownload
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.modes import missing_read_bits
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.runtime.system import files
-from aeorsync.runtime.system.linux import mounts, rename
-from aeorsync.storage.data_folder import DataFolder, open_repository
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.node.storage.data_folder import DataFolder, open_repository
+from aeorsync.system import files
+from aeorsync.system.linux import mounts, rename
 
 
 @pytest.fixture(autouse=True)

@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 import uvloop
 
-from aeorsync.runtime.system import fuse
-from aeorsync.runtime.system.interface.fuse import ROOT_NODE, Mounted, MountError
-from aeorsync.runtime.system.linux import fuse as linux_fuse
-from aeorsync.runtime.system.linux import fusermount
-from aeorsync.runtime.system.linux.mounts import find_mounts_below
+from aeorsync.system import fuse
+from aeorsync.system.interface.fuse import ROOT_NODE, Mounted, MountError
+from aeorsync.system.linux import fuse as linux_fuse
+from aeorsync.system.linux import fusermount
+from aeorsync.system.linux.mounts import find_mounts_below
 from tests.support.disks import mounts
 from tests.support.disks.memory_file_system import MemoryFileSystem
 from tests.support.timing.loops import in_background, until
@@ -373,8 +373,8 @@ def test_a_user_without_root_can_mount_for_that_user_only():
     program = """
 import asyncio, errno, os, subprocess, sys, uvloop
 from pathlib import Path
-from aeorsync.runtime.system import fuse
-from aeorsync.runtime.system.linux import fuse_messages
+from aeorsync.system import fuse
+from aeorsync.system.linux import fuse_messages
 from tests.support.disks.memory_file_system import MemoryFileSystem
 
 async def main():

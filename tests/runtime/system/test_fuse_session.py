@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from aeorsync.runtime.system import fuse
-from aeorsync.runtime.system.interface.fuse import ROOT_NODE, MountError
-from aeorsync.runtime.system.linux import fusermount
-from aeorsync.runtime.system.linux.fuse_messages import Opcode
-from aeorsync.runtime.system.linux.fuse_session import REQUESTS_PER_TURN, Session
+from aeorsync.system import fuse
+from aeorsync.system.interface.fuse import ROOT_NODE, MountError
+from aeorsync.system.linux import fusermount
+from aeorsync.system.linux.fuse_messages import Opcode
+from aeorsync.system.linux.fuse_session import REQUESTS_PER_TURN, Session
 from tests.support.disks.memory_file_system import MemoryFileSystem
 from tests.support.timing.loops import in_background, until
 
@@ -265,7 +265,7 @@ async def test_a_refused_mount_reports_the_reason(tmp_path: Path, monkeypatch):
 
 @pytest.mark.parametrize("system", ["macos", "windows"])
 async def test_other_systems_name_the_alternatives(system: str, tmp_path: Path):
-    part = importlib.import_module(f"aeorsync.runtime.system.{system}.fuse")
+    part = importlib.import_module(f"aeorsync.system.{system}.fuse")
     with pytest.raises(MountError, match=r"only on Linux.*WebDAV.*aeorsync sync"):
         await part.mount(tmp_path, MemoryFileSystem())
     assert not part.clear_stale_mount(tmp_path)

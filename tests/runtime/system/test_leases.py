@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.runtime.system.linux import mounts
-from aeorsync.runtime.system.linux.leases import is_open_for_writing
+from aeorsync.system.linux import mounts
+from aeorsync.system.linux.leases import is_open_for_writing
 
 WRITER = "import sys; file = open(sys.argv[1], 'a'); print(flush=True); sys.stdin.read()"
 

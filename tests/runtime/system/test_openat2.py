@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.runtime.system.linux.openat2 import open_subdirectory
+from aeorsync.system.linux.openat2 import open_subdirectory
 
 
 @pytest.fixture

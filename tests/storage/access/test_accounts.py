@@ -10,15 +10,15 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.refresh_tokens import RefreshToken
 from aeorsync.core.auth.users import UserRecord
 from aeorsync.errors import ConflictError, NotFoundError
-from aeorsync.storage.access import json_records
-from aeorsync.storage.access.accounts import (
+from aeorsync.node.storage.access import json_records
+from aeorsync.node.storage.access.accounts import (
     KEY_RETENTION_MS,
     Accounts,
     new_root_key,
 )
-from aeorsync.storage.access.login_sessions import SESSION_SCHEMA
-from aeorsync.storage.access.users import USER_SCHEMA
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.access.login_sessions import SESSION_SCHEMA
+from aeorsync.node.storage.access.users import USER_SCHEMA
+from aeorsync.node.storage.repository import Repository
 from tests.storage.shortcuts import put_record
 from tests.support.seeded import seeded_uuid
 from tests.support.storage.repositories import exchange

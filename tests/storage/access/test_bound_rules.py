@@ -5,9 +5,9 @@ import pytest
 from aeorsync.core.auth.access import Access
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import parse
-from aeorsync.storage.access import bound_rules
-from aeorsync.storage.changes import moves
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.access import bound_rules
+from aeorsync.node.storage.changes import moves
+from aeorsync.node.storage.repository import Repository
 from tests.support.storage.repositories import commit_operation, exchange, files, put
 
 

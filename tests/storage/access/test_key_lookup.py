@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from aeorsync.core.auth import devices
 from aeorsync.core.auth.api_keys import KeyRecord
-from aeorsync.storage.access import key_lookup
-from aeorsync.storage.access.accounts import new_root_key
-from aeorsync.storage.access.key_lookup import KeyLookup
+from aeorsync.node.storage.access import key_lookup
+from aeorsync.node.storage.access.accounts import new_root_key
+from aeorsync.node.storage.access.key_lookup import KeyLookup
 from tests.support.api.devices import new_grant
 
 LENGTH = 200

@@ -15,14 +15,14 @@ from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import StartupError
+from aeorsync.node.storage.backup import checking
+from aeorsync.node.storage.backup.activation import activate
+from aeorsync.node.storage.backup.copying import copy_folder
+from aeorsync.node.storage.backup.reader import FolderReader
+from aeorsync.node.storage.data_folder import DataFolder
+from aeorsync.node.storage.signing_key import approve_key, load_or_create_key
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
-from aeorsync.storage.backup import checking
-from aeorsync.storage.backup.activation import activate
-from aeorsync.storage.backup.copying import copy_folder
-from aeorsync.storage.backup.reader import FolderReader
-from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.signing_key import approve_key, load_or_create_key
 from tests.storage.stores import flip_bit, full_disk, pack_files
 from tests.support.disks.small_disk import fill_disk, tmpfs
 from tests.support.storage.backups import back_up, collect, opened, read_files, write_files
@@ -143,7 +143,7 @@ def test_a_refusal_prints_the_whole_command(data: Path, backup: Path) -> None:
 def test_a_much_emptier_node_needs_force(data: Path, backup: Path) -> None:
     with opened(write_files(data, {"/old": b"x"})) as node:
         collect(node, OLD["/old"])
-    with patch("aeorsync.storage.backup.copying._MIN_REFUSED_LOSS", 1000):
+    with patch("aeorsync.node.storage.backup.copying._MIN_REFUSED_LOSS", 1000):
         with pytest.raises(StartupError, match="over half"):
             copy_folder(data, backup)
         assert read_files(backup) == OLD

@@ -13,27 +13,27 @@ from unittest.mock import patch
 import pytest
 import typer
 
-from aeorsync.adapters.aeordb.state_store import AeordbStateStore, PullProgress
 from aeorsync.cli.admin import backup as commands
 from aeorsync.cli.admin import maintenance_work, relocation
-from aeorsync.cluster.placement.confirmations import HISTORY_FETCHED_FOR
 from aeorsync.config.values import CommandError
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.merge import decode_winner
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.errors import BadRequestError, CorruptError, StartupError
-from aeorsync.runtime.system import files
-from aeorsync.storage.backup.checking import ANY_AGE
-from aeorsync.storage.backup.copying import copy_folder
-from aeorsync.storage.backup.destination import ORIGIN, mark_backup, open_backup
-from aeorsync.storage.backup.inspection import inspect_backup
-from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.maintenance.verify import verify
-from aeorsync.storage.snapshots.snapshots import _save, commit, make_fork, make_snapshot
-from aeorsync.storage.store.base import LOST_CHUNKS
-from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.store.packs import BorrowedPacks
-from aeorsync.storage.tree.snapshot_records import Snapshot
+from aeorsync.node.adapters.aeordb.state_store import AeordbStateStore, PullProgress
+from aeorsync.node.cluster.placement.confirmations import HISTORY_FETCHED_FOR
+from aeorsync.node.storage.backup.checking import ANY_AGE
+from aeorsync.node.storage.backup.copying import copy_folder
+from aeorsync.node.storage.backup.destination import ORIGIN, mark_backup, open_backup
+from aeorsync.node.storage.backup.inspection import inspect_backup
+from aeorsync.node.storage.data_folder import DataFolder
+from aeorsync.node.storage.maintenance.verify import verify
+from aeorsync.node.storage.snapshots.snapshots import _save, commit, make_fork, make_snapshot
+from aeorsync.node.storage.store.base import LOST_CHUNKS
+from aeorsync.node.storage.store.embedded import EmbeddedStore
+from aeorsync.node.storage.store.packs import BorrowedPacks
+from aeorsync.node.storage.tree.snapshot_records import Snapshot
+from aeorsync.system import files
 from tests.storage.stores import flip_bit, pack_files
 from tests.support.cluster.cycles import remove
 from tests.support.storage.backups import (
@@ -211,14 +211,16 @@ def test_an_unreadable_policy_excuses_no_content(template: Path, tmp_path: Path)
         node.policies.update(TreePath("/limited"), {"copies": 2}).result()
         node.placement.record_complete(*node.placement.begin_scan())
         collect(node, OLD["/note-007"])
-    with patch("aeorsync.storage.backup.walking.parse_policy", side_effect=BadRequestError("")):
+    with patch(
+        "aeorsync.node.storage.backup.walking.parse_policy", side_effect=BadRequestError("")
+    ):
         assert not is_updated(data, backup)
 
 
 def test_a_run_without_changes_does_not_walk_again(template: Path, tmp_path: Path) -> None:
     data, backup = copy_template(template, tmp_path / "copy")
     copy_folder(data, backup)
-    with patch("aeorsync.storage.backup.copying.BackupWalk", side_effect=AssertionError):
+    with patch("aeorsync.node.storage.backup.copying.BackupWalk", side_effect=AssertionError):
         assert is_updated(data, backup)
 
 
@@ -233,7 +235,7 @@ def test_old_chunks_are_checked_over_several_runs(template: Path, tmp_path: Path
     data, backup = copy_template(template, tmp_path / "copy")
     pack = pack_files(backup)[0]
     flip_bit(pack, pack.read_bytes().index(OLD["/note-149"]))
-    with patch("aeorsync.storage.backup.checking._MIN_SHARE_CHUNKS", 60):
+    with patch("aeorsync.node.storage.backup.checking._MIN_SHARE_CHUNKS", 60):
         times = [copy_folder(data, backup).check_round.finished_ms or 0 for _ in range(3)]
     assert times[0] == times[1] < times[2]
     assert read_files(backup) == OLD | NEW
@@ -276,7 +278,7 @@ def test_a_run_with_changes_repairs_a_manifest_outside_its_share(tmp_path: Path)
         stored = bytes(piece.data)
     pack = pack_files(backup)[0]
     flip_bit(pack, pack.read_bytes().index(stored))
-    with patch("aeorsync.storage.backup.checking._MIN_SHARE_CHUNKS", 0):
+    with patch("aeorsync.node.storage.backup.checking._MIN_SHARE_CHUNKS", 0):
         assert is_updated(write_files(data, NEW), backup)
     assert read_files(backup) == OLD | large | NEW
 

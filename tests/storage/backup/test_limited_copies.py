@@ -8,8 +8,8 @@ import pytest
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import StartupError
-from aeorsync.storage.backup.copying import copy_folder
-from aeorsync.storage.backup.destination import ORIGIN, open_backup
+from aeorsync.node.storage.backup.copying import copy_folder
+from aeorsync.node.storage.backup.destination import ORIGIN, open_backup
 from tests.storage.stores import flip_bit, pack_files
 from tests.support.cluster.cycles import remove
 from tests.support.storage.backups import (

@@ -11,7 +11,7 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.versions import Content, Kind, Vector, Version
 from aeorsync.errors import BadRequestError, PreconditionError, StaleError
-from aeorsync.storage.changes.batch import (
+from aeorsync.node.storage.changes.batch import (
     Batch,
     DeleteChange,
     Done,
@@ -20,9 +20,9 @@ from aeorsync.storage.changes.batch import (
     PutChange,
     apply_batch,
 )
-from aeorsync.storage.changes.operations import FileState, SymlinkState
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.changes.operations import FileState, SymlinkState
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.repository import Repository
 from tests.storage.shortcuts import conflict_versions, make_conflict, text, texts, winner
 from tests.support.storage.repositories import (
     commit_operation,

@@ -9,10 +9,10 @@ import pytest
 from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.core.versions import Version
 from aeorsync.errors import NotFoundError
-from aeorsync.storage.changes.batch import Batch, DeleteChange, Done, apply_batch
-from aeorsync.storage.changes.resolve import discard_version, resolve
-from aeorsync.storage.commit.intent import Intent
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.changes.batch import Batch, DeleteChange, Done, apply_batch
+from aeorsync.node.storage.changes.resolve import discard_version, resolve
+from aeorsync.node.storage.commit.intent import Intent
+from aeorsync.node.storage.repository import Repository
 from tests.storage.shortcuts import conflict_versions, make_conflict, texts, winner
 from tests.support.storage.repositories import (
     commit_operation,

@@ -11,8 +11,8 @@ import pytest
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import NO_CONTENT, Content, Kind
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
-from aeorsync.storage.changes.conditions import Conditions
-from aeorsync.storage.changes.operations import (
+from aeorsync.node.storage.changes.conditions import Conditions
+from aeorsync.node.storage.changes.operations import (
     FileState,
     SymlinkState,
     copy,
@@ -24,9 +24,9 @@ from aeorsync.storage.changes.operations import (
     rename,
     undelete,
 )
-from aeorsync.storage.changes.resolve import keep_both, resolve
-from aeorsync.storage.commit import draft
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.changes.resolve import keep_both, resolve
+from aeorsync.node.storage.commit import draft
+from aeorsync.node.storage.repository import Repository
 from tests.storage.shortcuts import conflict_versions, conflicts, make_conflict, texts, winner
 from tests.support.storage.repositories import (
     commit_operation,

@@ -10,13 +10,18 @@ from aeorsync.core.auth.access import Access
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, NotFoundError
-from aeorsync.storage.changes import operations
-from aeorsync.storage.changes.conditions import Conditions
-from aeorsync.storage.changes.operations import SymlinkState, put_symlink
-from aeorsync.storage.changes.resolve import discard_version, keep_both, resolve, undo_resolution
-from aeorsync.storage.commit.replaced_versions import find_past_version
-from aeorsync.storage.commit.resolved_conflicts import find_resolved_conflict
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.changes import operations
+from aeorsync.node.storage.changes.conditions import Conditions
+from aeorsync.node.storage.changes.operations import SymlinkState, put_symlink
+from aeorsync.node.storage.changes.resolve import (
+    discard_version,
+    keep_both,
+    resolve,
+    undo_resolution,
+)
+from aeorsync.node.storage.commit.replaced_versions import find_past_version
+from aeorsync.node.storage.commit.resolved_conflicts import find_resolved_conflict
+from aeorsync.node.storage.repository import Repository
 from tests.storage.shortcuts import (
     conflict_versions,
     conflicts,

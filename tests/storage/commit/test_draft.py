@@ -6,13 +6,13 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.core.paths import to_key
-from aeorsync.storage.changes import resolve
-from aeorsync.storage.changes.operations import delete, make_folder, rename
-from aeorsync.storage.commit import draft as drafts
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.maintenance.verify import verify
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.restore import restore_path
+from aeorsync.node.storage.changes import resolve
+from aeorsync.node.storage.changes.operations import delete, make_folder, rename
+from aeorsync.node.storage.commit import draft as drafts
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.maintenance.verify import verify
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots.restore import restore_path
 from tests.storage.shortcuts import conflicts
 from tests.support.cluster.cycles import remove
 from tests.support.storage.repositories import commit_operation, exchange, put, put_many

@@ -5,24 +5,24 @@ from operator import attrgetter
 
 import pytest
 
-from aeorsync.cluster.pull.plan import make_plan
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import to_key
 from aeorsync.core.thinning import DAY_MS, HOUR_MS
-from aeorsync.storage.changes.operations import delete, rename, undelete
-from aeorsync.storage.commit.intent import Intent
-from aeorsync.storage.commit.replaced_versions import (
+from aeorsync.node.cluster.pull.plan import make_plan
+from aeorsync.node.storage.changes.operations import delete, rename, undelete
+from aeorsync.node.storage.commit.intent import Intent
+from aeorsync.node.storage.commit.replaced_versions import (
     MAX_PER_MINUTE,
     MIN_LIFETIME_MS,
     find_past_version,
     past_versions,
     replaced_version_key,
 )
-from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
-from aeorsync.storage.maintenance.thinning import remove_surplus_versions
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.records.policies import POLICIES
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.maintenance.collector import GRACE_MS, GarbageCollector
+from aeorsync.node.storage.maintenance.thinning import remove_surplus_versions
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.records.policies import POLICIES
+from aeorsync.node.storage.repository import Repository
 from aeorsync.wire.sync import pack
 from tests.storage.shortcuts import lose_record, text
 from tests.support.storage.memory_store import MemoryStore

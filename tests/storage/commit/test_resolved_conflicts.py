@@ -5,25 +5,25 @@ They are retained like deleted files. So is the common base version, which mergi
 
 import pytest
 
-from aeorsync.cluster.feed import key_matches_filter
-from aeorsync.cluster.members.tombstones import TombstoneCollector
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import to_key
-from aeorsync.storage.changes.conditions import Conditions
-from aeorsync.storage.changes.operations import delete
-from aeorsync.storage.changes.resolve import resolve
-from aeorsync.storage.chunk_access import DAY_MS
-from aeorsync.storage.commit import replaced_versions
-from aeorsync.storage.commit.replaced_versions import MAX_BASE_SIZE
-from aeorsync.storage.commit.resolved_conflicts import (
+from aeorsync.node.cluster.feed import key_matches_filter
+from aeorsync.node.cluster.members.tombstones import TombstoneCollector
+from aeorsync.node.storage.changes.conditions import Conditions
+from aeorsync.node.storage.changes.operations import delete
+from aeorsync.node.storage.changes.resolve import resolve
+from aeorsync.node.storage.chunk_access import DAY_MS
+from aeorsync.node.storage.commit import replaced_versions
+from aeorsync.node.storage.commit.replaced_versions import MAX_BASE_SIZE
+from aeorsync.node.storage.commit.resolved_conflicts import (
     conflict_side_records,
     discarded_version_key,
     find_resolved_conflict,
     list_discarded_versions,
 )
-from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.maintenance.collector import GRACE_MS, GarbageCollector
+from aeorsync.node.storage.repository import Repository
 from tests.storage.shortcuts import conflicts, make_conflict, text
 from tests.support.storage.no_history import keep_no_versions
 from tests.support.storage.repositories import (

@@ -6,9 +6,9 @@ from aeorsync.core.paths import parse
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import decode_entry
 from aeorsync.errors import UnavailableError
-from aeorsync.storage.changes.operations import FileState, copy, put_file
-from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.changes.operations import FileState, copy, put_file
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
+from aeorsync.node.storage.repository import Repository
 from tests.storage.shortcuts import winner
 from tests.support.cluster.fake_placement import FakePlacement
 from tests.support.storage.repositories import commit_operation, get, memory_repository, put

@@ -13,12 +13,12 @@ from aeorsync.core.paths import to_key
 from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.core.versions import decode_entry
 from aeorsync.errors import CorruptError, UnavailableError
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.commit.tree_retention import RETAIN_ALL_SEQ
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots import restore, snapshots
-from aeorsync.storage.snapshots.revisions import PastRevision
-from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, retained_roots
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.commit.tree_retention import RETAIN_ALL_SEQ
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots import restore, snapshots
+from aeorsync.node.storage.snapshots.revisions import PastRevision
+from aeorsync.node.storage.snapshots.snapshots import SNAPSHOTS, retained_roots
 from tests.storage.shortcuts import commit_alone, snapshot, stored_chunk_ids, tree_nodes
 from tests.support.storage.no_history import keep_no_versions
 from tests.support.storage.repositories import files, get, open_repository, pull, put, put_many

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from aeorsync.core.tree import merkle
 from aeorsync.core.versions import NO_CONTENT, Dot, decode_entry
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, ReadOnlyError, StaleError
-from aeorsync.storage.changes.operations import (
+from aeorsync.node.storage.changes.operations import (
     FileState,
     copy,
     delete,
@@ -20,10 +20,10 @@ from aeorsync.storage.changes.operations import (
     put_file,
     rename,
 )
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import Intent
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.revisions import PastRevision
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.commit.intent import Intent
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots.revisions import PastRevision
 from tests.support.storage.repositories import (
     commit_operation,
     entry_at,

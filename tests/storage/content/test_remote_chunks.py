@@ -3,10 +3,10 @@
 import pytest
 
 from aeorsync.core.hashing import chunk_id
-from aeorsync.storage.content import remote_chunks
-from aeorsync.storage.content.files import LostChunkError
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import LOST_CHUNKS, StoredChunk
+from aeorsync.node.storage.content import remote_chunks
+from aeorsync.node.storage.content.files import LostChunkError
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import LOST_CHUNKS, StoredChunk
 from tests.storage.shortcuts import stored_chunk_ids
 from tests.support.cluster.cycles import random_bytes
 from tests.support.cluster.fake_placement import FakePlacement

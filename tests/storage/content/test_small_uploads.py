@@ -7,8 +7,8 @@ import pytest
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import DiskFullError
-from aeorsync.storage.content.small_uploads import MAX_SIZE
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.content.small_uploads import MAX_SIZE
+from aeorsync.node.storage.repository import Repository
 
 
 @pytest.mark.parametrize("seed", range(5))

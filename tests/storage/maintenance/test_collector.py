@@ -15,21 +15,21 @@ from aeorsync.core.chunks import manifest
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import join
 from aeorsync.errors import BusyError, CorruptError, UnavailableError
-from aeorsync.storage.changes.operations import FileState, delete, put_file, rename, undelete
-from aeorsync.storage.commit.sweep_guard import SweepGuard
-from aeorsync.storage.content.files import LostChunkError
-from aeorsync.storage.maintenance import collector, marking
-from aeorsync.storage.maintenance.collector import (
+from aeorsync.node.storage.changes.operations import FileState, delete, put_file, rename, undelete
+from aeorsync.node.storage.commit.sweep_guard import SweepGuard
+from aeorsync.node.storage.content.files import LostChunkError
+from aeorsync.node.storage.maintenance import collector, marking
+from aeorsync.node.storage.maintenance.collector import (
     DAY_MS,
     GRACE_MS,
     CollectionResult,
     GarbageCollector,
 )
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.revisions import ForkRevision
-from aeorsync.storage.snapshots.snapshots import SNAPSHOTS, abandon_fork, make_fork
-from aeorsync.storage.store.base import Commit
-from aeorsync.storage.tree import snapshot_records
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots.revisions import ForkRevision
+from aeorsync.node.storage.snapshots.snapshots import SNAPSHOTS, abandon_fork, make_fork
+from aeorsync.node.storage.store.base import Commit
+from aeorsync.node.storage.tree import snapshot_records
 from tests.storage.shortcuts import (
     commit_alone,
     lose_record,

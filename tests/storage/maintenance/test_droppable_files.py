@@ -3,11 +3,11 @@
 import pytest
 
 from aeorsync.core.paths import to_key
-from aeorsync.storage.changes.operations import delete
-from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.droppable_files import DroppableFiles, file_digest
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import EVICTION_PERMIT
+from aeorsync.node.storage.changes.operations import delete
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
+from aeorsync.node.storage.maintenance.droppable_files import DroppableFiles, file_digest
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import EVICTION_PERMIT
 from tests.storage.shortcuts import conflict_versions, stored_chunk_ids
 from tests.support.cluster.fake_placement import FakePlacement
 from tests.support.storage.repositories import commit_operation, get, put

@@ -8,13 +8,13 @@ from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import parse
 from aeorsync.core.thinning import DAY_MS, HOUR_MS
-from aeorsync.storage.commit.replaced_versions import past_versions
-from aeorsync.storage.maintenance import eviction
-from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
-from aeorsync.storage.maintenance.thinning import remove_surplus_versions
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.restore import restore_version
-from aeorsync.storage.snapshots.restore_to_time import restore_to_time
+from aeorsync.node.storage.commit.replaced_versions import past_versions
+from aeorsync.node.storage.maintenance import eviction
+from aeorsync.node.storage.maintenance.collector import GRACE_MS, GarbageCollector
+from aeorsync.node.storage.maintenance.thinning import remove_surplus_versions
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots.restore import restore_version
+from aeorsync.node.storage.snapshots.restore_to_time import restore_to_time
 from tests.storage.shortcuts import commit_alone, stored_chunk_ids, winner
 from tests.support.storage.maintenance import SIZE, FakeDisk
 from tests.support.storage.no_history import keep_no_versions

@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync.core.hlc import EARLIEST_MS
-from aeorsync.storage.maintenance.future_versions import may_have_future_versions
+from aeorsync.node.storage.maintenance.future_versions import may_have_future_versions
 from tests.support.storage.repositories import memory_repository, put
 from tests.support.timing.clock import FakeClock
 

@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync.core.hashing import chunk_id
-from aeorsync.storage.maintenance.marking import BloomFilter
+from aeorsync.node.storage.maintenance.marking import BloomFilter
 
 NAMES = [chunk_id(b"%d" % number) for number in range(10_000)]
 

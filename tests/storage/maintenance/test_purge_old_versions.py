@@ -8,12 +8,12 @@ import pytest
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import Vector, decode_entry
-from aeorsync.storage.maintenance.purging import TAKEOVER_DELAY_MS
-from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.purges import purge_and_record
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.purge import preview_purge
-from aeorsync.storage.tree.snapshot_records import PURGES, path_in_purge
+from aeorsync.node.storage.maintenance.purging import TAKEOVER_DELAY_MS
+from aeorsync.node.storage.records.members import Members
+from aeorsync.node.storage.records.purges import purge_and_record
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots.purge import preview_purge
+from aeorsync.node.storage.tree.snapshot_records import PURGES, path_in_purge
 from tests.storage.shortcuts import snapshot
 from tests.support.cluster.cycles import random_bytes, remove
 from tests.support.storage.maintenance import (

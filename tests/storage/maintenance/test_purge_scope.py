@@ -4,17 +4,17 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import parse_entry
-from aeorsync.storage.changes.purge import related_entries_in_view
-from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.purging import TAKEOVER_DELAY_MS, PurgeWorker
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.transfer.exporting import export
-from aeorsync.storage.transfer.importing import import_archive
-from aeorsync.storage.tree.snapshot_records import HISTORY_PREFIXES
+from aeorsync.node.cluster.feed import key_matches_filter
+from aeorsync.node.storage.changes.purge import related_entries_in_view
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
+from aeorsync.node.storage.maintenance.purging import TAKEOVER_DELAY_MS, PurgeWorker
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.transfer.exporting import export
+from aeorsync.node.storage.transfer.importing import import_archive
+from aeorsync.node.storage.tree.snapshot_records import HISTORY_PREFIXES
 from tests.storage.shortcuts import snapshot
 from tests.support.cluster.cycles import remove
 from tests.support.storage.maintenance import (

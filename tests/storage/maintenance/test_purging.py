@@ -9,25 +9,25 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.paths import parse, to_key
 from aeorsync.errors import NotFoundError, UnavailableError
-from aeorsync.storage.changes import operations
-from aeorsync.storage.changes.purge import has_purged_version
-from aeorsync.storage.commit.replaced_versions import replaced_version_key
-from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
-from aeorsync.storage.maintenance.purging import TAKEOVER_DELAY_MS, PurgeWorker
-from aeorsync.storage.records.members import Members
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots import snapshots
-from aeorsync.storage.snapshots.purge import preview_purge
-from aeorsync.storage.snapshots.revisions import ForkRevision
-from aeorsync.storage.store.base import CompactionResult
-from aeorsync.storage.transfer.exporting import export
-from aeorsync.storage.transfer.importing import import_archive
-from aeorsync.storage.tree.snapshot_records import PURGES
+from aeorsync.node.cluster.feed import key_matches_filter
+from aeorsync.node.storage.changes import operations
+from aeorsync.node.storage.changes.purge import has_purged_version
+from aeorsync.node.storage.commit.replaced_versions import replaced_version_key
+from aeorsync.node.storage.maintenance.collector import GRACE_MS, GarbageCollector
+from aeorsync.node.storage.maintenance.purging import TAKEOVER_DELAY_MS, PurgeWorker
+from aeorsync.node.storage.records.members import Members
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots import snapshots
+from aeorsync.node.storage.snapshots.purge import preview_purge
+from aeorsync.node.storage.snapshots.revisions import ForkRevision
+from aeorsync.node.storage.store.base import CompactionResult
+from aeorsync.node.storage.transfer.exporting import export
+from aeorsync.node.storage.transfer.importing import import_archive
+from aeorsync.node.storage.tree.snapshot_records import PURGES
 from tests.storage.shortcuts import commit_alone, snapshot, stored_chunk_ids, tree_nodes
 from tests.support.cluster.cycles import random_bytes, remove
 from tests.support.storage.maintenance import (

@@ -7,9 +7,9 @@ import pytest
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import parse
 from aeorsync.core.thinning import HOUR_MS
-from aeorsync.storage.commit.replaced_versions import past_versions
-from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.commit.replaced_versions import past_versions
+from aeorsync.node.storage.maintenance.collector import GRACE_MS, GarbageCollector
+from aeorsync.node.storage.repository import Repository
 from tests.storage.shortcuts import snapshot, stored_chunk_ids
 from tests.support.storage.maintenance import SIZE, FakeDisk
 from tests.support.storage.repositories import get, put

@@ -13,10 +13,10 @@ import pytest
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import from_key
 from aeorsync.core.tree.nodes import decode_node
-from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
-from aeorsync.storage.maintenance.scrub import scrub
-from aeorsync.storage.maintenance.verify import VerificationResult, verify
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.maintenance.collector import GRACE_MS, GarbageCollector
+from aeorsync.node.storage.maintenance.scrub import scrub
+from aeorsync.node.storage.maintenance.verify import VerificationResult, verify
+from aeorsync.node.storage.repository import Repository
 from tests.storage.shortcuts import make_conflict, put_with_manifest, winner
 from tests.storage.stores import flip_bit
 from tests.support.cluster.cycles import random_bytes, remove

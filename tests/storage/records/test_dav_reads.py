@@ -9,10 +9,10 @@ from msgspec.structs import replace
 
 from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.versions import check_version, decode_entry
-from aeorsync.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
-from aeorsync.storage.commit.path_state import state_of
-from aeorsync.storage.records import dav_reads
-from aeorsync.storage.records.dav_reads import (
+from aeorsync.node.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
+from aeorsync.node.storage.commit.path_state import state_of
+from aeorsync.node.storage.records import dav_reads
+from aeorsync.node.storage.records.dav_reads import (
     MAX_CONTEXT,
     SLOT_RECORDS,
     SLOTS,
@@ -23,7 +23,7 @@ from aeorsync.storage.records.dav_reads import (
     ReadTable,
     SeenVersion,
 )
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.repository import Repository
 from tests.support.storage.repositories import open_repository
 
 OWNER = b"k" * 16

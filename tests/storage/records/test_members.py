@@ -3,8 +3,8 @@
 import pytest
 
 from aeorsync.core.paths import join
-from aeorsync.storage.records.members import ACKS, MEMBERS, Members
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.records.members import ACKS, MEMBERS, Members
+from aeorsync.node.storage.repository import Repository
 from tests.storage.shortcuts import put_record, stored_chunk_ids
 from tests.storage.stores import lose_chunks
 

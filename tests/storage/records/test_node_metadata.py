@@ -8,15 +8,15 @@ import pytest
 from aeorsync.core.paths import join
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import CorruptError
-from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.node_metadata import (
+from aeorsync.node.storage.records.members import Members
+from aeorsync.node.storage.records.node_metadata import (
     MAX_ADDRESSES,
     NODES,
     NodeMetadata,
     NodeMetadataStore,
 )
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.tree.views import View
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.tree.views import View
 from tests.storage.shortcuts import put_record, stored_chunk_ids
 from tests.storage.stores import lose_chunks
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from aeorsync.storage.records.placement import Placement
-from aeorsync.storage.records.policies import Policies
+from aeorsync.node.storage.records.placement import Placement
+from aeorsync.node.storage.records.policies import Policies
 from tests.support.storage.memory_store import MemoryStore
 from tests.support.storage.repositories import memory_repository
 

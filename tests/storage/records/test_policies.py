@@ -8,9 +8,9 @@ import pytest
 from aeorsync.core.paths import TreePath
 from aeorsync.core.policies import DEFAULT_POLICY
 from aeorsync.errors import ConflictError, NotFoundError
-from aeorsync.storage.records import policies as module
-from aeorsync.storage.records.policies import POLICIES, Policies
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.records import policies as module
+from aeorsync.node.storage.records.policies import POLICIES, Policies
+from aeorsync.node.storage.repository import Repository
 from tests.storage.shortcuts import lose_record, put_record
 from tests.support.storage.repositories import exchange, open_repository, put
 

@@ -5,8 +5,8 @@ import pytest
 from aeorsync.core.auth.serials import Serial
 from aeorsync.core.paths import join
 from aeorsync.errors import RevokedError
-from aeorsync.storage.records.revocations import REVOCATIONS, Revocations
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.records.revocations import REVOCATIONS, Revocations
+from aeorsync.node.storage.repository import Repository
 from tests.storage.shortcuts import put_record
 
 NODE = 77

@@ -1,7 +1,7 @@
 """Tests for storing and changing node roles."""
 
-from aeorsync.storage.records.roles import ROLES, RoleSettings
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.records.roles import ROLES, RoleSettings
+from aeorsync.node.storage.repository import Repository
 from tests.storage.shortcuts import lose_record
 
 

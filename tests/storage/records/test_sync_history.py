@@ -13,8 +13,8 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.storage.records import sync_history as ledger_module
-from aeorsync.storage.records.sync_history import (
+from aeorsync.node.storage.records import sync_history as ledger_module
+from aeorsync.node.storage.records.sync_history import (
     DIRECTIONS,
     RETENTION_MS,
     STATUSES,

@@ -6,11 +6,11 @@ from functools import cached_property
 import psycopg
 from obstore.store import MemoryStore as Bucket
 
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.shared.store import SharedStore
+from aeorsync.node.storage.store.base import StoredChunk
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.shared.store import SharedStore
-from aeorsync.storage.store.base import StoredChunk
 from tests.storage.stores import chunk
 from tests.support.storage.postgres import PostgresServer
 

@@ -8,9 +8,9 @@ from blake3 import blake3
 
 from aeorsync.core.storage_ownership import StorageOwnership as Whose
 from aeorsync.errors import DiskFullError
-from aeorsync.storage.shared.bucket import Bucket as Calls
-from aeorsync.storage.shared.store import SharedStore
-from aeorsync.storage.store.base import CompactionResult, StoredChunk
+from aeorsync.node.storage.shared.bucket import Bucket as Calls
+from aeorsync.node.storage.shared.store import SharedStore
+from aeorsync.node.storage.store.base import CompactionResult, StoredChunk
 from tests.storage.shared.backends import SharedBackend, make_chunks
 from tests.storage.stores import has_all_chunks, ids, put_durable_chunks
 
@@ -137,7 +137,7 @@ def test_a_file_that_is_sent_again_a_week_after_its_upload_broke_off_can_be_read
     place: SharedBackend, store: SharedStore
 ) -> None:
     idle = place.start()
-    with patch("aeorsync.storage.shared.pending.PACK_BYTES", SIZE):
+    with patch("aeorsync.node.storage.shared.pending.PACK_BYTES", SIZE):
         idle.put_chunks(SECOND)
     idle.send_heartbeat()
     place.db.execute("UPDATE packs SET dead = dead - interval '8 days'")

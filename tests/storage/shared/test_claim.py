@@ -11,17 +11,17 @@ import pytest
 from obstore.store import MemoryStore as Bucket
 
 from aeorsync.errors import CorruptError, StartupError, UnavailableError
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
+from aeorsync.node.storage.random_ids import database_id
+from aeorsync.node.storage.shared import claim, opening
+from aeorsync.node.storage.shared.bucket import Bucket as Calls
+from aeorsync.node.storage.shared.claim import DatabaseLocation
+from aeorsync.node.storage.shared.database import Postgres
+from aeorsync.node.storage.shared.store import SharedStore
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.movable import MOVING_FROM
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_location import SharedStoreLocation
-from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.random_ids import database_id
-from aeorsync.storage.shared import claim, opening
-from aeorsync.storage.shared.bucket import Bucket as Calls
-from aeorsync.storage.shared.claim import DatabaseLocation
-from aeorsync.storage.shared.database import Postgres
-from aeorsync.storage.shared.store import SharedStore
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.movable import MOVING_FROM
 from tests.storage.shared.backends import LARGE, SharedBackend
 from tests.storage.stores import chunk, has_all_chunks, put_durable_chunks
 from tests.support.loopback.ports import REFUSING_URL

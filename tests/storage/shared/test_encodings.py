@@ -9,13 +9,13 @@ import pytest
 from obstore.store import MemoryStore as Bucket
 
 from aeorsync.errors import BadRequestError
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.shared.store import SharedStore
+from aeorsync.node.storage.store.base import LOST_CHUNKS
+from aeorsync.node.storage.store.embedded import EmbeddedStore
+from aeorsync.node.storage.transfer.moving import StoreMove
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.shared.store import SharedStore
-from aeorsync.storage.store.base import LOST_CHUNKS
-from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.transfer.moving import StoreMove
 from tests.storage.shared.backends import SharedBackend
 from tests.storage.stores import lose_chunks
 from tests.support.storage.postgres import PostgresServer

@@ -11,10 +11,10 @@ import pytest
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError, UnavailableError
-from aeorsync.storage.shared import database, pending, processes
-from aeorsync.storage.shared.processes import DEAD_AFTER_S
-from aeorsync.storage.shared.store import SharedStore
-from aeorsync.storage.store.base import Change, StoredChunk
+from aeorsync.node.storage.shared import database, pending, processes
+from aeorsync.node.storage.shared.processes import DEAD_AFTER_S
+from aeorsync.node.storage.shared.store import SharedStore
+from aeorsync.node.storage.store.base import Change, StoredChunk
 from tests.storage.shared.backends import SharedBackend, make_chunks
 from tests.storage.stores import chunk, commit_next_head, commit_once, ids
 from tests.support.messages import assert_mentions

@@ -4,7 +4,7 @@ from contextlib import suppress
 from unittest.mock import AsyncMock, Mock, patch
 
 from aeorsync.errors import UnavailableError
-from aeorsync.server.leader_election import LeaderElection
+from aeorsync.node.server.leader_election import LeaderElection
 from tests.support.timing.loops import until
 
 
@@ -24,6 +24,6 @@ async def test_lease_is_renewed_while_the_leader_is_slow_to_start() -> None:
     async def work() -> None:
         await until(lambda: store.send_heartbeat.call_count > 3)
 
-    with patch("aeorsync.server.leader_election.HEARTBEAT_S", 0.001):
+    with patch("aeorsync.node.server.leader_election.HEARTBEAT_S", 0.001):
         await LeaderElection(Mock(), store, "http://this", work, restart).check_lease()
     restart.assert_not_called()

@@ -9,12 +9,12 @@ import pytest
 
 from aeorsync.core.chunks import manifest
 from aeorsync.errors import CorruptError, UnavailableError
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.maintenance.scrub import scrub
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.shared.opening import open_store
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_location import SharedStoreLocation
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.maintenance.scrub import scrub
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.shared.opening import open_store
 from tests.storage.shared.backends import SharedBackend
 from tests.support.cluster.cycles import random_bytes
 from tests.support.storage.buckets import S3Server

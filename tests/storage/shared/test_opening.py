@@ -10,11 +10,11 @@ from obstore.store import MemoryStore as Bucket
 
 from aeorsync.config.settings import with_s3_environment
 from aeorsync.errors import UnavailableError
+from aeorsync.node.storage.shared import database, opening
+from aeorsync.node.storage.shared.bucket import Bucket as Calls
+from aeorsync.node.storage.shared.database import translate_database_error
+from aeorsync.node.storage.shared.opening import _with_tls_verification, open_store
 from aeorsync.runtime.shared_location import SharedStoreLocation
-from aeorsync.storage.shared import database, opening
-from aeorsync.storage.shared.bucket import Bucket as Calls
-from aeorsync.storage.shared.database import translate_database_error
-from aeorsync.storage.shared.opening import _with_tls_verification, open_store
 from tests.support.loopback.ports import REFUSING_URL
 from tests.support.storage.buckets import S3Server
 from tests.support.storage.postgres import PostgresServer

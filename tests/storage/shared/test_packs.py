@@ -12,13 +12,13 @@ from obstore.exceptions import GenericError
 from obstore.store import MemoryStore
 
 from aeorsync.errors import CorruptError, UnavailableError
+from aeorsync.node.storage.shared import bucket as bucket_module
+from aeorsync.node.storage.shared import packs as module
+from aeorsync.node.storage.shared.bucket import Bucket
+from aeorsync.node.storage.shared.packs import ObjectPacks, ReadAhead
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.packs import RECORD_HEAD
 from aeorsync.runtime.concurrency import threads
-from aeorsync.storage.shared import bucket as bucket_module
-from aeorsync.storage.shared import packs as module
-from aeorsync.storage.shared.bucket import Bucket
-from aeorsync.storage.shared.packs import ObjectPacks, ReadAhead
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.packs import RECORD_HEAD
 from tests.storage.stores import chunk
 from tests.support.cluster.cycles import random_bytes
 

@@ -7,11 +7,11 @@ import pytest
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import StaleError, UnavailableError
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import Intent, StoredResponse
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.shared import database
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.commit.intent import Intent, StoredResponse
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.shared import database
 from tests.storage.shared.backends import SharedBackend
 from tests.support.storage.repositories import commit_operation, files, put
 

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from aeorsync.errors import DiskFullError, UnavailableError
+from aeorsync.node.storage.shared.bucket import Bucket
+from aeorsync.node.storage.shared.opening import create_bucket_client
 from aeorsync.runtime.shared_location import SharedStoreLocation
-from aeorsync.storage.shared.bucket import Bucket
-from aeorsync.storage.shared.opening import create_bucket_client
 from tests.support.loopback.ports import REFUSING_URL
 from tests.support.seeded import seeded_bytes
 from tests.support.storage.buckets import S3Server
@@ -60,7 +60,7 @@ def slow_server(rate: float) -> Iterator[tuple[str, list[int]]]:
 def test_slow_upload_does_not_time_out_while_it_makes_progress(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("aeorsync.storage.shared.bucket.IDLE_TIMEOUT_S", 0.5)
+    monkeypatch.setattr("aeorsync.node.storage.shared.bucket.IDLE_TIMEOUT_S", 0.5)
     with slow_server(600_000) as (url, got):
         began = time.monotonic()
         bucket_at(url).put("packs/1", BODY)
@@ -81,7 +81,7 @@ def test_a_process_with_a_thousand_open_connections_can_upload() -> None:
 
 
 def test_stalled_upload_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("aeorsync.storage.shared.bucket.IDLE_TIMEOUT_S", 0.5)
+    monkeypatch.setattr("aeorsync.node.storage.shared.bucket.IDLE_TIMEOUT_S", 0.5)
     with slow_server(0) as (url, got):
         with pytest.raises(UnavailableError, match="does not respond"):
             bucket_at(url).put("packs/1", BODY)

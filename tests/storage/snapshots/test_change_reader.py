@@ -10,11 +10,11 @@ import pytest
 from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.core.paths import ROOT
 from aeorsync.errors import ConflictError, NotFoundError
-from aeorsync.storage.changes.operations import delete, rename
-from aeorsync.storage.maintenance.thinning import remove_surplus_versions
-from aeorsync.storage.snapshots import change_reader
-from aeorsync.storage.snapshots.change_reader import ChangeReader
-from aeorsync.storage.snapshots.directory_timeline import timeline_page
+from aeorsync.node.storage.changes.operations import delete, rename
+from aeorsync.node.storage.maintenance.thinning import remove_surplus_versions
+from aeorsync.node.storage.snapshots import change_reader
+from aeorsync.node.storage.snapshots.change_reader import ChangeReader
+from aeorsync.node.storage.snapshots.directory_timeline import timeline_page
 from tests.support.storage.maintenance import restore_path_to_time
 from tests.support.storage.repositories import commit_operation, exchange, memory_repository, put
 

@@ -12,17 +12,17 @@ from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.thinning import DAY_MS, HOUR_MS
 from aeorsync.core.timeline.grouping import ChangeGroup
+from aeorsync.node.storage.changes import moves
+from aeorsync.node.storage.changes.operations import FileState, delete, put_file, rename, undelete
+from aeorsync.node.storage.commit.intent import Intent
+from aeorsync.node.storage.maintenance.thinning import remove_surplus_versions
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots import directory_timeline, path_changes
+from aeorsync.node.storage.snapshots.directory_timeline import timeline_page
+from aeorsync.node.storage.snapshots.path_changes import PathHistoryReader
+from aeorsync.node.storage.tree import recent_entries
+from aeorsync.node.storage.tree.views import NodeCache
 from aeorsync.runtime import randomness
-from aeorsync.storage.changes import moves
-from aeorsync.storage.changes.operations import FileState, delete, put_file, rename, undelete
-from aeorsync.storage.commit.intent import Intent
-from aeorsync.storage.maintenance.thinning import remove_surplus_versions
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots import directory_timeline, path_changes
-from aeorsync.storage.snapshots.directory_timeline import timeline_page
-from aeorsync.storage.snapshots.path_changes import PathHistoryReader
-from aeorsync.storage.tree import recent_entries
-from aeorsync.storage.tree.views import NodeCache
 from tests.support.storage.maintenance import purge, restore_path_to_time
 from tests.support.storage.repositories import (
     commit_operation,

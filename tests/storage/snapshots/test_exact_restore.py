@@ -15,17 +15,17 @@ from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, parse
 from aeorsync.core.thinning import DAY_MS
 from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
-from aeorsync.storage.changes import operations, resolve
-from aeorsync.storage.changes.conditions import Conditions
-from aeorsync.storage.commit.replaced_versions import past_versions
-from aeorsync.storage.commit.resolved_conflicts import find_resolved_conflict
-from aeorsync.storage.maintenance.thinning import remove_surplus_versions
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots import restore, snapshots
-from aeorsync.storage.snapshots.point_in_time import differences_since
-from aeorsync.storage.snapshots.restore_to_time import restore_to_time
-from aeorsync.storage.snapshots.revisions import ForkRevision
-from aeorsync.storage.tree.views import View
+from aeorsync.node.storage.changes import operations, resolve
+from aeorsync.node.storage.changes.conditions import Conditions
+from aeorsync.node.storage.commit.replaced_versions import past_versions
+from aeorsync.node.storage.commit.resolved_conflicts import find_resolved_conflict
+from aeorsync.node.storage.maintenance.thinning import remove_surplus_versions
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots import restore, snapshots
+from aeorsync.node.storage.snapshots.point_in_time import differences_since
+from aeorsync.node.storage.snapshots.restore_to_time import restore_to_time
+from aeorsync.node.storage.snapshots.revisions import ForkRevision
+from aeorsync.node.storage.tree.views import View
 from tests.storage.shortcuts import commit_alone, snapshot
 from tests.support.storage.repositories import (
     commit_operation,

@@ -7,14 +7,14 @@ from aeorsync.core.paths import parse
 from aeorsync.core.thinning import DAY_MS, HOUR_MS
 from aeorsync.core.versions import decode_entry
 from aeorsync.errors import ConflictError, NotFoundError
-from aeorsync.storage.changes.operations import delete, make_folder, rename
-from aeorsync.storage.changes.resolve import resolve
-from aeorsync.storage.commit.replaced_versions import find_past_version, past_versions
-from aeorsync.storage.maintenance.thinning import remove_surplus_versions
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.point_in_time import differences_since, snapshots_around
-from aeorsync.storage.snapshots.restore_to_time import restore_to_time
-from aeorsync.storage.tree.snapshot_records import REPLACED_PATH, RESOLVED
+from aeorsync.node.storage.changes.operations import delete, make_folder, rename
+from aeorsync.node.storage.changes.resolve import resolve
+from aeorsync.node.storage.commit.replaced_versions import find_past_version, past_versions
+from aeorsync.node.storage.maintenance.thinning import remove_surplus_versions
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots.point_in_time import differences_since, snapshots_around
+from aeorsync.node.storage.snapshots.restore_to_time import restore_to_time
+from aeorsync.node.storage.tree.snapshot_records import REPLACED_PATH, RESOLVED
 from tests.storage.shortcuts import snapshot
 from tests.support.storage.maintenance import purge, restore_path_to_time, run_purge_worker
 from tests.support.storage.repositories import (

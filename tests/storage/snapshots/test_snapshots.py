@@ -5,9 +5,9 @@ import pytest
 
 from aeorsync.core.paths import join
 from aeorsync.errors import ConflictError
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.restore import contents_of_tree
-from aeorsync.storage.snapshots.snapshots import (
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots.restore import contents_of_tree
+from aeorsync.node.storage.snapshots.snapshots import (
     SNAPSHOTS,
     Snapshot,
     find_record,

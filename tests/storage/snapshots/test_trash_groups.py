@@ -3,8 +3,8 @@
 import tracemalloc
 from types import SimpleNamespace
 
-from aeorsync.storage.snapshots.trash import Deletion
-from aeorsync.storage.snapshots.trash_groups import TrashGroups
+from aeorsync.node.storage.snapshots.trash import Deletion
+from aeorsync.node.storage.snapshots.trash_groups import TrashGroups
 
 FILES = 20_000
 

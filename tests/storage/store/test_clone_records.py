@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.core.hashing import chunk_id
-from aeorsync.storage.store.embedded import EmbeddedStore
+from aeorsync.node.storage.store.embedded import EmbeddedStore
 from tests.storage.stores import (
     HEAD,
     chunk,

@@ -11,8 +11,8 @@ import pytest
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError, DiskFullError
-from aeorsync.runtime.system import clones
-from aeorsync.storage.store.embedded import EmbeddedStore
+from aeorsync.node.storage.store.embedded import EmbeddedStore
+from aeorsync.system import clones
 from tests.storage.stores import HEAD, chunk, has_all_chunks, pack_files, put_durable_chunks
 from tests.support.cluster.cycles import random_bytes
 from tests.support.disks.mounts import disk, run

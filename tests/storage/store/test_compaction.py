@@ -11,9 +11,9 @@ import pytest
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import UnavailableError
-from aeorsync.storage.store import packs
-from aeorsync.storage.store.base import LOST_CHUNKS, CompactionResult, StoredChunk
-from aeorsync.storage.store.embedded import EmbeddedStore
+from aeorsync.node.storage.store import packs
+from aeorsync.node.storage.store.base import LOST_CHUNKS, CompactionResult, StoredChunk
+from aeorsync.node.storage.store.embedded import EmbeddedStore
 from tests.storage.stores import (
     HEAD,
     chunk,

@@ -5,9 +5,9 @@ import zstandard
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import PLAIN, ZSTD, compress_chunk, unpack
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.compression import PLAIN, ZSTD, compress_chunk, unpack
 from aeorsync.wire.limits import MAX_CHUNK
 from tests.storage.shortcuts import stored_chunk_ids
 from tests.support.cluster.cycles import random_bytes

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.errors import UnavailableError
-from aeorsync.storage.store.database import Database, insert_rows, sql_id_batches
+from aeorsync.node.storage.store.database import Database, insert_rows, sql_id_batches
 
 
 def test_id_batches_cover_all_ids_with_few_distinct_statements() -> None:

@@ -11,11 +11,11 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.errors import AeorError, DiskFullError, UnavailableError
-from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
-from aeorsync.storage.maintenance.verify import verify
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store import disk_space, packs
-from aeorsync.storage.store.disk_space import DiskSpace, DiskUsage
+from aeorsync.node.storage.maintenance.collector import GRACE_MS, GarbageCollector
+from aeorsync.node.storage.maintenance.verify import verify
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store import disk_space, packs
+from aeorsync.node.storage.store.disk_space import DiskSpace, DiskUsage
 from tests.storage.stores import pack_files, raise_no_space
 from tests.support.cluster.cycles import put_large, random_bytes, remove
 from tests.support.disks.small_disk import fill_disk, remove_files, tmpfs

@@ -13,12 +13,12 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.errors import CorruptError, UnavailableError
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.store import embedded, packs
+from aeorsync.node.storage.store.base import LOST_CHUNKS, TOUCH_MS, StoredChunk
+from aeorsync.node.storage.store.embedded import EmbeddedStore
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.system import files
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.store import embedded, packs
-from aeorsync.storage.store.base import LOST_CHUNKS, TOUCH_MS, StoredChunk
-from aeorsync.storage.store.embedded import EmbeddedStore
+from aeorsync.system import files
 from tests.storage.stores import (
     HEAD,
     chunk,

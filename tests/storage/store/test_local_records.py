@@ -4,9 +4,8 @@ import msgspec
 import pytest
 
 from aeorsync.core.tree.nodes import EMPTY_ROOT
-from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.store.base import Head
-from aeorsync.storage.store.local_records import (
+from aeorsync.node.storage.store.base import Head
+from aeorsync.node.storage.store.local_records import (
     DECIMAL,
     FLAG,
     RAW,
@@ -16,6 +15,7 @@ from aeorsync.storage.store.local_records import (
     as_json,
     msgpack_encoding,
 )
+from aeorsync.runtime.clock import SystemClock
 from tests.support.storage.memory_store import MemoryStore
 
 

@@ -8,18 +8,18 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cluster.push import run_push
-from aeorsync.cluster.push_receiver import PushPolicy
 from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import DiskFullError, StartupError
+from aeorsync.node.cluster.push import run_push
+from aeorsync.node.cluster.push_receiver import PushPolicy
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.embedded import EmbeddedStore
+from aeorsync.node.storage.transfer.exporting import export
+from aeorsync.node.storage.transfer.importing import import_archive
+from aeorsync.node.storage.transfer.moving import StoreMove
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.transfer.exporting import export
-from aeorsync.storage.transfer.importing import import_archive
-from aeorsync.storage.transfer.moving import StoreMove
 from aeorsync.wire.deltas import WANTS_TYPE, encode_wants
 from aeorsync.wire.sync import CHUNKS_HEADER, FRAMES_TYPE, IDS_TYPE
 from tests.api.blob_calls import fetch_chunks_framed

@@ -9,10 +9,10 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.runtime.system import files
-from aeorsync.storage.store import packs
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.packs import Packs
+from aeorsync.node.storage.store import packs
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.packs import Packs
+from aeorsync.system import files
 from tests.storage.stores import chunk, full_disk, ids, pack_files
 
 

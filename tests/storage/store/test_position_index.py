@@ -11,11 +11,11 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.storage.store import position_index
-from aeorsync.storage.store.base import BEFORE_ALL
-from aeorsync.storage.store.disk_space import DiskSpace
-from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.store.position_index import drop_position_index
+from aeorsync.node.storage.store import position_index
+from aeorsync.node.storage.store.base import BEFORE_ALL
+from aeorsync.node.storage.store.disk_space import DiskSpace
+from aeorsync.node.storage.store.embedded import EmbeddedStore
+from aeorsync.node.storage.store.position_index import drop_position_index
 from tests.storage.stores import HEAD, chunk, has_all_chunks, ids, pack_files, put_durable_chunks
 
 PER_PACK = 20
@@ -106,8 +106,8 @@ def test_index_is_built_once_with_progress(old_folder: Path) -> None:
 def test_killed_build_is_repeated_by_the_next_start(old_folder: Path, percent: int) -> None:
     program = f"""
 import os, pathlib
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.store import database, embedded
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.store import database, embedded
 database._BULK_KIB = 1  # so that unfinished pages reach the log
 def kill(_, done, __):
     if done == {percent}:

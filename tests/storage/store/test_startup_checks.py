@@ -9,10 +9,10 @@ import pytest
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
-from aeorsync.runtime.system import processes
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import PACKS_MISSING_SINCE
-from aeorsync.storage.store.startup_checks import CRASHED, NON_VOTING_REASON
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import PACKS_MISSING_SINCE
+from aeorsync.node.storage.store.startup_checks import CRASHED, NON_VOTING_REASON
+from aeorsync.system import processes
 from tests.storage.stores import pack_files
 from tests.support.storage.repositories import files, get, open_repository, put
 

@@ -9,11 +9,11 @@ import zstandard
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.compression import compress_chunk, unpack
+from aeorsync.node.storage.transfer.deltas import DeltaEncoder, apply_deltas
 from aeorsync.runtime.compression import apply_delta, make_delta
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.compression import compress_chunk, unpack
-from aeorsync.storage.transfer.deltas import DeltaEncoder, apply_deltas
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.limits import MAX_CHUNK
 

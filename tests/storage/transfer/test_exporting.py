@@ -21,14 +21,14 @@ from aeorsync.errors import (
     NotFoundError,
     UnavailableError,
 )
-from aeorsync.storage.maintenance.verify import verify
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.snapshots import retained_roots
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.transfer import exporting, importing
-from aeorsync.storage.transfer.archive import MAGIC, ArchiveEncoder, ArchiveReader, Header
-from aeorsync.storage.transfer.exporting import export, stream_archive
-from aeorsync.storage.transfer.importing import import_archive
+from aeorsync.node.storage.maintenance.verify import verify
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots.snapshots import retained_roots
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.transfer import exporting, importing
+from aeorsync.node.storage.transfer.archive import MAGIC, ArchiveEncoder, ArchiveReader, Header
+from aeorsync.node.storage.transfer.exporting import export, stream_archive
+from aeorsync.node.storage.transfer.importing import import_archive
 from tests.storage.shortcuts import (
     conflicts,
     make_conflict,

@@ -11,14 +11,14 @@ import msgspec
 import pytest
 
 from aeorsync.errors import BusyError, ConflictError, CorruptError, NotFoundError
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.shared.store import SharedStore
+from aeorsync.node.storage.snapshots.snapshots import snapshots
+from aeorsync.node.storage.store.embedded import EmbeddedStore
+from aeorsync.node.storage.store.movable import MOVED_TO, MovableStore, MovableStoreState
+from aeorsync.node.storage.transfer.moving import StoreMove
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.shared.store import SharedStore
-from aeorsync.storage.snapshots.snapshots import snapshots
-from aeorsync.storage.store.embedded import EmbeddedStore
-from aeorsync.storage.store.movable import MOVED_TO, MovableStore, MovableStoreState
-from aeorsync.storage.transfer.moving import StoreMove
 from tests.storage.shared.backends import SharedBackend
 from tests.storage.shortcuts import snapshot
 from tests.storage.stores import flip_bit, pack_files

@@ -7,8 +7,8 @@ from unittest.mock import patch
 
 from aeorsync.core.paths import ROOT
 from aeorsync.core.tree import merkle
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.tree.views import NodeCache, PinnedViews
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.tree.views import NodeCache, PinnedViews
 from tests.support.storage.no_history import keep_no_versions
 from tests.support.storage.repositories import files, put, put_many
 from tests.support.timing.clock import FakeClock

@@ -1,9 +1,9 @@
 """Builds the adapter for AeorDB peers, which report no versions."""
 
-from aeorsync.adapters.aeordb.peers import AeordbPeers
-from aeorsync.adapters.aeordb.state_store import AeordbStateStore
+from aeorsync.node.adapters.aeordb.peers import AeordbPeers
+from aeorsync.node.adapters.aeordb.state_store import AeordbStateStore
+from aeorsync.node.storage.repository import Repository
 from aeorsync.runtime.clock import WallClock
-from aeorsync.storage.repository import Repository
 from tests.support.timing.clock import FakeClock
 
 

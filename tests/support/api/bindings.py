@@ -3,7 +3,7 @@
 from typing import Any
 
 from aeorsync.core.versions import decode_entry
-from aeorsync.storage.commit.draft import Draft
+from aeorsync.node.storage.commit.draft import Draft
 from tests.support.api.nodes import NodeClient
 
 NONE, READ, WRITE = "--------", "-r--l---", "crudl---"

@@ -10,8 +10,8 @@ import pytest
 
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Kind
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import PathState
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.commit.path_state import PathState
 from tests.support.api.nodes import NodeClient
 
 DAV = "{DAV:}"

@@ -5,7 +5,7 @@ import msgspec
 from aeorsync.core.auth import devices
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.paths import TreePath
-from aeorsync.storage.access.accounts import Accounts, new_root_key
+from aeorsync.node.storage.access.accounts import Accounts, new_root_key
 
 
 def add_device(

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from aeorsync.api.files.uploads import MAX_SMALL_BODY
+from aeorsync.node.api.files.uploads import MAX_SMALL_BODY
 
 PATCH = {"Content-Type": "application/merge-patch+json"}
 CHANGES: list[tuple[str, str, dict[str, Any]]] = [

@@ -25,41 +25,41 @@ import pytest
 from blake3 import blake3
 from starlette.types import Message
 
-from aeorsync.api.app import App
-from aeorsync.api.console.pages import ConsolePages
-from aeorsync.api.state.files import FileServices
-from aeorsync.api.state.leader import LeaderTracker
-from aeorsync.api.state.node import Node
-from aeorsync.api.web.router import Router
-from aeorsync.api.web.startup_gate import StartupGate
-from aeorsync.cluster.acknowledgements.guarantees import ConsistencyGuarantees
-from aeorsync.cluster.connections.peer_connection import PeerConnection
-from aeorsync.cluster.connections.versionless import VersionlessPeers
-from aeorsync.cluster.member import Member
-from aeorsync.cluster.members.absence import MissedDeletionGuard
-from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.overtaking.offers import OvertakingReceiver
-from aeorsync.cluster.peers.scope import ALL_PATHS, UNRESTRICTED_WRITE_RIGHTS, PeerScope
-from aeorsync.cluster.placement.rebalancer import NO_MOVES
-from aeorsync.cluster.pull.downloads import Downloads
-from aeorsync.cluster.push_receiver import PushReceiver
-from aeorsync.cluster.safety.table import ReportTable
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.tokens import ROOT, SYNC_SCOPE, SigningKey
 from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Content
+from aeorsync.node.api.app import App
+from aeorsync.node.api.console.pages import ConsolePages
+from aeorsync.node.api.state.files import FileServices
+from aeorsync.node.api.state.leader import LeaderTracker
+from aeorsync.node.api.state.node import Node
+from aeorsync.node.api.web.router import Router
+from aeorsync.node.api.web.startup_gate import StartupGate
+from aeorsync.node.cluster.acknowledgements.guarantees import ConsistencyGuarantees
+from aeorsync.node.cluster.connections.peer_connection import PeerConnection
+from aeorsync.node.cluster.connections.versionless import VersionlessPeers
+from aeorsync.node.cluster.member import Member
+from aeorsync.node.cluster.members.absence import MissedDeletionGuard
+from aeorsync.node.cluster.members.roster import Roster
+from aeorsync.node.cluster.overtaking.offers import OvertakingReceiver
+from aeorsync.node.cluster.peers.scope import ALL_PATHS, UNRESTRICTED_WRITE_RIGHTS, PeerScope
+from aeorsync.node.cluster.placement.rebalancer import NO_MOVES
+from aeorsync.node.cluster.pull.downloads import Downloads
+from aeorsync.node.cluster.push_receiver import PushReceiver
+from aeorsync.node.cluster.safety.table import ReportTable
+from aeorsync.node.server.endpoints import ENDPOINTS
+from aeorsync.node.storage.access.accounts import Accounts, new_root_key
+from aeorsync.node.storage.commit.writer import Committed
+from aeorsync.node.storage.maintenance.droppable_files import NO_DROPPABLE_FILES, DroppableFiles
+from aeorsync.node.storage.records.policies import Policies
+from aeorsync.node.storage.records.roles import Roles
+from aeorsync.node.storage.repository import Repository
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
-from aeorsync.server.endpoints import ENDPOINTS
-from aeorsync.storage.access.accounts import Accounts, new_root_key
-from aeorsync.storage.commit.writer import Committed
-from aeorsync.storage.maintenance.droppable_files import NO_DROPPABLE_FILES, DroppableFiles
-from aeorsync.storage.records.policies import Policies
-from aeorsync.storage.records.roles import Roles
-from aeorsync.storage.repository import Repository
 from aeorsync.wire.holdings import HoldingReply
 from tests.support.aeordb.versionless import versionless_peers
 from tests.support.cluster.guarantees import standalone_guarantees
@@ -298,7 +298,7 @@ async def running(
     node = replace(node, **changes)
     gate = StartupGate(clock)
     gate.open(node)
-    with patch("aeorsync.api.app.Router", ROUTER):
+    with patch("aeorsync.node.api.app.Router", ROUTER):
         app = App(gate, ENDPOINTS, pages=PAGES)
     try:
         yield RunningNode(node, app)

@@ -8,15 +8,15 @@ from typing import Any, cast
 import msgspec
 import pytest
 
-from aeorsync.cluster.connections.context import PeerConnectionContext
-from aeorsync.cluster.connections.peer_connection import PeerConnection
-from aeorsync.cluster.connections.registry import PeerConnectionRegistry
-from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.peers.records import PeerConnectionRecord
-from aeorsync.cluster.pull.downloads import Downloads
-from aeorsync.cluster.pull.referrals import Referrals
 from aeorsync.core.auth.tokens import SYNC_SCOPE
-from aeorsync.storage.repository import Repository
+from aeorsync.node.cluster.connections.context import PeerConnectionContext
+from aeorsync.node.cluster.connections.peer_connection import PeerConnection
+from aeorsync.node.cluster.connections.registry import PeerConnectionRegistry
+from aeorsync.node.cluster.members.roster import Roster
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord
+from aeorsync.node.cluster.pull.downloads import Downloads
+from aeorsync.node.cluster.pull.referrals import Referrals
+from aeorsync.node.storage.repository import Repository
 from aeorsync.wire import framing
 from aeorsync.wire.framing import Kind
 from aeorsync.wire.headers import FROM_HEADER

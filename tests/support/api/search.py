@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from aeorsync.search import service
-from aeorsync.search.service import SearchService
+from aeorsync.node.search import service
+from aeorsync.node.search.service import SearchService
 from tests.api.api_requests import put
 from tests.support.api.nodes import NodeClient, running
 from tests.support.storage.search import InProcessIndexer

@@ -2,11 +2,11 @@
 
 from random import Random
 
-from aeorsync.cluster.peers.records import PeerConnectionRecord
-from aeorsync.cluster.pull.cycle import CycleReport, PeerContext, run_cycle
 from aeorsync.core.paths import parse
-from aeorsync.storage.changes.operations import FileState, delete, put_file
-from aeorsync.storage.repository import Repository
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord
+from aeorsync.node.cluster.pull.cycle import CycleReport, PeerContext, run_cycle
+from aeorsync.node.storage.changes.operations import FileState, delete, put_file
+from aeorsync.node.storage.repository import Repository
 from tests.support.cluster.peer import ADDRESS, FakePeer
 from tests.support.timing.loops import run
 

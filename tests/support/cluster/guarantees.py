@@ -2,18 +2,18 @@
 
 from collections.abc import Mapping
 
-from aeorsync.cluster.acknowledgements.guarantees import (
+from aeorsync.node.cluster.acknowledgements.guarantees import (
     EVENTUAL,
     ConsistencyGuarantees,
     ConsistencySettings,
 )
-from aeorsync.cluster.connections.context import PeerConnectionContext
-from aeorsync.cluster.connections.peer_connection import PeerConnection
-from aeorsync.cluster.members.roster import Roster
-from aeorsync.cluster.peers.scope import WriteRights
+from aeorsync.node.cluster.connections.context import PeerConnectionContext
+from aeorsync.node.cluster.connections.peer_connection import PeerConnection
+from aeorsync.node.cluster.members.roster import Roster
+from aeorsync.node.cluster.peers.scope import WriteRights
+from aeorsync.node.storage.records.roles import Roles
+from aeorsync.node.storage.repository import Repository
 from aeorsync.runtime.clock import WallClock
-from aeorsync.storage.records.roles import Roles
-from aeorsync.storage.repository import Repository
 from tests.support.cluster.peer import FakePeer
 
 

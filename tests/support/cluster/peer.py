@@ -8,15 +8,15 @@ from typing import Any
 import httpx
 import msgspec
 
-from aeorsync.cluster.pull.referrals import Referrals
-from aeorsync.cluster.push_receiver import PushPolicy, PushReceiver, read_offer
 from aeorsync.core.hashing import HASH_SIZE, parse_ids
 from aeorsync.errors import AeorError
+from aeorsync.node.cluster.pull.referrals import Referrals
+from aeorsync.node.cluster.push_receiver import PushPolicy, PushReceiver, read_offer
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.transfer.deltas import DeltaEncoder
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.peer import PeerClient
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.transfer.deltas import DeltaEncoder
 from aeorsync.wire.deltas import WANTS_TYPE, Delta, parse_wants
 from aeorsync.wire.framing import Codec, Decoder, Frame, Kind, encode, encode_chunk
 from aeorsync.wire.peers import ClockReply, HelloEvent, RootChangedEvent, WakeReply

@@ -2,8 +2,8 @@
 
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse, to_key
-from aeorsync.storage.maintenance.droppable_files import DroppableFiles
-from aeorsync.storage.store.base import EVICTION_PERMIT
+from aeorsync.node.storage.maintenance.droppable_files import DroppableFiles
+from aeorsync.node.storage.store.base import EVICTION_PERMIT
 from aeorsync.wire.holdings import HeldFile
 from tests.support.storage.repositories import put
 from tools.simulation.placed import FOLDER, Placed, PlacedNode

@@ -6,7 +6,7 @@ from aeorsync.core.auth.api_keys import KeyRecord, digest, make_key_text
 from aeorsync.core.auth.expiry import NEVER_MS
 from aeorsync.core.auth.rotation import Cleanup, public_node_key
 from aeorsync.core.auth.tokens import ROOT, SigningKey
-from aeorsync.storage.rotation_files import KnownMember, KnownNodes, Pin
+from aeorsync.node.storage.rotation_files import KnownMember, KnownNodes, Pin
 
 OLD, NEW = SigningKey(b"o" * 32), SigningKey(b"n" * 32)
 SENDER, RECEIVER, LOST = 1, 2, 3

@@ -38,7 +38,7 @@ import typer.main
 from aeorsync.cli.devices import service
 from aeorsync.core.private.slots import Kdf
 from aeorsync.remote.trust import system_trust
-from aeorsync.runtime.system import processes
+from aeorsync.system import processes
 from tests.support.folders import slices
 from tests.support.private.fast_kdf import derive_keys
 from tests.support.processes import patches

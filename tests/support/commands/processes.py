@@ -18,7 +18,7 @@ import pytest
 
 from aeorsync.cli.entry import main
 from aeorsync.core.auth.tokens import ROOT, SYNC_SCOPE, mint
-from aeorsync.storage.data_folder import DataFolder
+from aeorsync.node.storage.data_folder import DataFolder
 from tests.support.loopback.ports import free_port
 from tests.support.networks.namespaces import NamespacePair
 from tests.support.nodes.idle import await_idle

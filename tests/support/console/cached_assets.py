@@ -9,8 +9,8 @@ from typing import Final
 from starlette.datastructures import MutableHeaders
 from starlette.types import Message, Receive, Scope, Send
 
-from aeorsync.api.app import App
-from aeorsync.api.console.pages import CONSOLE_PREFIX, LINK_ASSETS_PREFIX
+from aeorsync.node.api.app import App
+from aeorsync.node.api.console.pages import CONSOLE_PREFIX, LINK_ASSETS_PREFIX
 from tests.support.processes.patches import patched
 
 VARIABLES: Final = patched(f"from {__name__} import allow_caching", "allow_caching()")

@@ -5,11 +5,11 @@ from typing import Any
 
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.core.paths import TreePath
-from aeorsync.desktop.alerts import DAY_MS
-from aeorsync.folder.ledger.registry import FolderRecord, FolderState, StatusRecord
-from aeorsync.folder.ledger.user_pauses import Pause, PauseReason
-from aeorsync.service.folder_list import HeldDeletions, ListedFolder
-from aeorsync.service.folder_status import ClientState, FolderStatus
+from aeorsync.device.desktop.alerts import DAY_MS
+from aeorsync.device.folder.ledger.registry import FolderRecord, FolderState, StatusRecord
+from aeorsync.device.folder.ledger.user_pauses import Pause, PauseReason
+from aeorsync.device.service.folder_list import HeldDeletions, ListedFolder
+from aeorsync.device.service.folder_status import ClientState, FolderStatus
 
 NOW = 1000 * DAY_MS
 

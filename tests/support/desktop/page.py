@@ -13,8 +13,8 @@ from urllib.parse import quote
 import httpx
 import pytest
 
-from aeorsync.desktop.page import links
-from aeorsync.desktop.page.server import PageServer
+from aeorsync.device.desktop.page import links
+from aeorsync.device.desktop.page.server import PageServer
 from tests.support.nodes.processes import NodeProcess
 
 _NUMBERS = count()

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import httpx
 
-from aeorsync.desktop.page.server import PageServer
+from aeorsync.device.desktop.page.server import PageServer
 from tests.support.desktop.page import Computer
 
 

@@ -14,8 +14,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from aeorsync.runtime.system import fuse
-from aeorsync.runtime.system.interface.fuse import (
+from aeorsync.system import fuse
+from aeorsync.system.interface.fuse import (
     ROOT_NODE,
     AttributeChanges,
     Attributes,

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from aeorsync.runtime.system import files
-from aeorsync.runtime.system.posix import files as posix_files
+from aeorsync.system import files
+from aeorsync.system.posix import files as posix_files
 
 
 def fold_case(monkeypatch: pytest.MonkeyPatch) -> None:

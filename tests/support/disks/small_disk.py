@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.errors import DiskFullError
-from aeorsync.storage.store.disk_space import StorageSpace
+from aeorsync.node.storage.store.disk_space import StorageSpace
 
 
 class FakeStorageSpace(StorageSpace):

@@ -78,7 +78,7 @@ def pretend_to_be_macos() -> None:
     sys.modules["_frozen_importlib"]._new_module = ModuleType  # it would use the class of `sys`
     sys.__class__ = _DarwinForAeorsync
     if os.environ[VARIABLE]:
-        from aeorsync.runtime.system.macos.native import feature  # noqa: PLC0415
+        from aeorsync.system.macos.native import feature  # noqa: PLC0415
 
         library = FakeLibrary()
         feature.load_library, fcntl.fcntl = lambda _: library, library.fcntl

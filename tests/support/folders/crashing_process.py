@@ -11,10 +11,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from aeorsync.folder.disk import directory
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.runtime.system import files
-from aeorsync.runtime.system.linux import rename
+from aeorsync.device.folder.disk import directory
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.system import files
+from aeorsync.system.linux import rename
 from tests.support.restricted.child import inherited_restrictions
 
 

@@ -11,10 +11,10 @@ import msgspec
 
 from aeorsync.client.calls.chunk_frames import ChunkProducer
 from aeorsync.core.hashing import chunk_id, content_hash
+from aeorsync.device.folder.model.events import Event, Outcome
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.session import FolderSync
 from aeorsync.errors import BadRequestError, NotFoundError
-from aeorsync.folder.model.events import Event, Outcome
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.session import FolderSync
 from aeorsync.wire.blobs import CommitReply, CommitRequest, CommittedPath
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk, Codec
@@ -56,7 +56,7 @@ def diff_page(
 
 @dataclass
 class HostileServer:
-    """Implements the server protocol of `aeorsync.folder.model.remote`.
+    """Implements the server protocol of `aeorsync.device.folder.model.remote`.
 
     Attributes:
         pages: The changes to report once. Later pages report only what was committed.

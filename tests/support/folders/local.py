@@ -6,14 +6,14 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from aeorsync.folder.disk.directory import Directory
-from aeorsync.folder.disk.file_content import read_files
-from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Problem
-from aeorsync.folder.model.local import Fingerprint, LocalChange, SyncedState
-from aeorsync.folder.scan.ignore import Ignore
-from aeorsync.folder.scan.scan import Scan
+from aeorsync.device.folder.disk.directory import Directory
+from aeorsync.device.folder.disk.file_content import read_files
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.events import Problem
+from aeorsync.device.folder.model.local import Fingerprint, LocalChange, SyncedState
+from aeorsync.device.folder.scan.ignore import Ignore
+from aeorsync.device.folder.scan.scan import Scan
 from aeorsync.runtime.clock import SystemClock
 
 AHEAD_NS = 60_000_000_000

@@ -20,10 +20,10 @@ from typing import Any, Self
 import pytest
 
 from aeorsync.cli.mount.status import _mount_to_dict, read_mount_status
-from aeorsync.folder.on_demand.status import find_unsent
-from aeorsync.runtime.system import fuse
-from aeorsync.runtime.system.interface.fuse import MountError
-from aeorsync.service.mounts import MountState, mount_states
+from aeorsync.device.folder.on_demand.status import find_unsent
+from aeorsync.device.service.mounts import MountState, mount_states
+from aeorsync.system import fuse
+from aeorsync.system.interface.fuse import MountError
 from tests.support.nodes import probed_client
 from tests.support.nodes.idle import Activity, await_idle
 from tests.support.nodes.processes import NodeProcess, wait_until

@@ -13,11 +13,11 @@ from itertools import count
 
 from aeorsync.core.reconcile import FOLDER, State, SyncPolicy
 from aeorsync.core.versions import Kind
-from aeorsync.folder.model.local import FOLDER_FINGERPRINT as FOLDER_LOOK
-from aeorsync.folder.model.local import Content, Fingerprint, LocalChange, SyncedState
-from aeorsync.folder.model.remote import RemoteState
-from aeorsync.folder.model.steps import DeleteLocal, DeleteRemote, Download, Plan, Upload
-from aeorsync.folder.plan.planner import UNCHANGED, Planner
+from aeorsync.device.folder.model.local import FOLDER_FINGERPRINT as FOLDER_LOOK
+from aeorsync.device.folder.model.local import Content, Fingerprint, LocalChange, SyncedState
+from aeorsync.device.folder.model.remote import RemoteState
+from aeorsync.device.folder.model.steps import DeleteLocal, DeleteRemote, Download, Plan, Upload
+from aeorsync.device.folder.plan.planner import UNCHANGED, Planner
 
 Tree = dict[str, State]
 

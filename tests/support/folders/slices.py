@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from typing import Final
 from unittest.mock import patch
 
-from aeorsync.folder.ledger import backlog
+from aeorsync.device.folder.ledger import backlog
 
 VARIABLE: Final = "TEST_SLICES"
 _LIMITS: Final = {name: getattr(backlog, name) for name in ("MAX_PLANNED_PATHS", "SLICE_PATHS")}

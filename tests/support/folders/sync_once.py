@@ -12,9 +12,9 @@ from pathlib import Path
 
 from aeorsync import AsyncClient
 from aeorsync.core.delete_limit import DeleteLimit
-from aeorsync.folder import transfers
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.session import FolderSync
+from aeorsync.device.folder import transfers
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.session import FolderSync
 from tests.support.restricted.child import inherited_restrictions
 
 REQUESTS_BEFORE_SIGNAL = 10

@@ -8,14 +8,14 @@ from pathlib import Path
 
 from aeorsync import AsyncClient
 from aeorsync.client.call import RETRY_TIMEOUT_S
-from aeorsync.folder.model.events import (
+from aeorsync.device.folder.model.events import (
     Event,
     Outcome,
 )
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.session import FolderSync
-from aeorsync.folder.status import Status
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.pair import ScanScope
+from aeorsync.device.folder.session import FolderSync
+from aeorsync.device.folder.status import Status
 from tests.support.nodes.processes import NodeProcess
 from tests.support.timing.loops import run
 

@@ -21,18 +21,18 @@ from weakref import WeakKeyDictionary
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.private.server import bounded_glob
+from aeorsync.device.folder.guard import holds
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.session import FolderSync
+from aeorsync.device.folder.watch import confirmations
+from aeorsync.device.folder.watch.reported import ReportedChanges
+from aeorsync.device.folder.watch.triggers import DISCONNECTED, listen_to_server
+from aeorsync.device.folder.watch.watch import FolderWatcher
+from aeorsync.device.mount.eviction import Evictor
+from aeorsync.device.service.runner import FolderRunner
+from aeorsync.device.service.status_writer import StatusWriter
 from aeorsync.errors import AeorError
-from aeorsync.folder.guard import holds
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.session import FolderSync
-from aeorsync.folder.watch import confirmations
-from aeorsync.folder.watch.reported import ReportedChanges
-from aeorsync.folder.watch.triggers import DISCONNECTED, listen_to_server
-from aeorsync.folder.watch.watch import FolderWatcher
-from aeorsync.mount.eviction import Evictor
-from aeorsync.runtime.system.interface.fuse import CACHE_SECONDS
-from aeorsync.service.runner import FolderRunner
-from aeorsync.service.status_writer import StatusWriter
+from aeorsync.system.interface.fuse import CACHE_SECONDS
 from aeorsync.wire.sync import Changes
 from tests.support.nodes.idle import Activity
 

@@ -15,13 +15,13 @@ import httpx
 from blake3 import blake3
 
 from aeorsync import AsyncClient
-from aeorsync.cluster.peers.records import PeerConnectionRecord
-from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
 from aeorsync.core.auth.tokens import SigningKey
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord
+from aeorsync.node.cluster.pull.cycle import PeerContext, run_cycle
+from aeorsync.node.storage.repository import Repository
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import SystemClock, WallClock
-from aeorsync.storage.repository import Repository
 from tests.support.api.nodes import RunningNode, running
 from tests.support.storage.repositories import open_repository
 from tools.simulation import cluster

@@ -28,15 +28,15 @@ from typing import Any, Final
 
 import msgspec
 
-from aeorsync.api.cluster import peer_events
-from aeorsync.api.state.node import Node
-from aeorsync.api.web.startup_gate import StartupGate
-from aeorsync.cluster.connections import loops
-from aeorsync.cluster.connections.peer_connection import PeerConnection
-from aeorsync.cluster.members import version_cleanup
 from aeorsync.core.replication.topology import Topology
+from aeorsync.node.api.cluster import peer_events
+from aeorsync.node.api.state.node import Node
+from aeorsync.node.api.web.startup_gate import StartupGate
+from aeorsync.node.cluster.connections import loops
+from aeorsync.node.cluster.connections.peer_connection import PeerConnection
+from aeorsync.node.cluster.members import version_cleanup
+from aeorsync.node.server import merging
 from aeorsync.remote.peer import PeerClient
-from aeorsync.server import merging
 from aeorsync.wire.peers import Heartbeat, HelloEvent
 from tests.support.nodes.idle import Activity
 from tests.support.timing import skewed_clock
@@ -111,7 +111,7 @@ _PRIMITIVES: Final = (
     "aeorsync.runtime.concurrency.bus:",
     "aeorsync.runtime.concurrency.supervisor:_run_and_capture_error",
     "aeorsync.runtime.concurrency.task_group:wait_for_event",
-    "aeorsync.cluster.members.roster:Roster.wait_for_change",
+    "aeorsync.node.cluster.members.roster:Roster.wait_for_change",
 )
 """The code that waits on behalf of its caller."""
 

@@ -12,7 +12,7 @@ from contextlib import closing
 from typing import Any
 
 from aeorsync.runtime import machine
-from aeorsync.runtime.system import processes
+from aeorsync.system import processes
 from tests.support.nodes.idle import Activity
 
 MODULE = "tests.support.nodes.probed_client"

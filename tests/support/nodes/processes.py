@@ -17,8 +17,8 @@ import httpx
 import msgspec
 
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
+from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.remote.trust import trust_cluster
-from aeorsync.storage.data_folder import DataFolder
 from tests.support.checkout import ROOT
 from tests.support.loopback.ports import free_port
 from tests.support.nodes.idle import Activity, await_idle

@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 
 import pytest
 
-from tests.support.checkout import ROOT
+from tests.support.checkout import ROOT, short_name
 from tests.support.plugins import module_times, quick
 from tests.support.plugins.changes import Changes, UnknownCommitError, changes_since
 from tools import mutants
@@ -77,7 +77,7 @@ WINE_SHARES: Final = {
 OTHER_DIRECTORIES: Final = {
     ".ci": "scripts",
     "README.md": "nodes/documentation",
-    "aeorsync/runtime/system": "system",
+    "aeorsync/system": "runtime",
     "build_hooks": "scripts",
     "docs": "nodes/documentation",
     "scripts": "scripts",
@@ -151,9 +151,10 @@ def directories_for(files: Iterable[str]) -> list[str]:
     """Return the test directories for changed files of the repository."""
     directories = set()
     for file in files:
-        top, *below = PurePosixPath(file).parts
-        if top == "aeorsync" and (quick.TESTS / below[0]).is_dir():
-            directories.add(below[0])
+        if file.startswith("aeorsync/"):
+            package = short_name(ROOT / file).partition(".")[0]
+            if (quick.TESTS / package).is_dir():
+                directories.add(package)
         directories |= {
             tests for part, tests in OTHER_DIRECTORIES.items() if _is_below(file, [part])
         }

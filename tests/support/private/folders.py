@@ -14,9 +14,9 @@ from aeorsync.core.private import layout
 from aeorsync.core.private.keys import FolderKey
 from aeorsync.core.private.seals import MAX_INITIAL_WRITER
 from aeorsync.core.private.slots import Kdf
-from aeorsync.folder.ledger.private_key import PrivateKey, compute_state_code
-from aeorsync.folder.model.events import Outcome, ProblemReason
-from aeorsync.folder.model.options import Options
+from aeorsync.device.folder.ledger.private_key import PrivateKey, compute_state_code
+from aeorsync.device.folder.model.events import Outcome, ProblemReason
+from aeorsync.device.folder.model.options import Options
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitRequest
 from tests.support.folders.synced_folders import SyncedFolder

@@ -30,10 +30,10 @@ from unittest.mock import patch
 
 import uvloop
 
-from aeorsync.folder.model import local
+from aeorsync.device.folder.model import local
+from aeorsync.node.server import response
 from aeorsync.remote import liveness
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.server import response
 from tests.support.checkout import ROOT
 from tests.support.nodes.processes import wait_until
 from tests.support.processes.fork_server import preload_modules
@@ -50,7 +50,7 @@ _DEPENDS_ON_TIMING: Final = re.compile(
 )
 _UNCOUNTED_FILES: Final = (
     f"{ROOT}/tests/",
-    f"{ROOT}/aeorsync/runtime/system/linux/mounts.py",  # reads all mounts of the machine
+    f"{ROOT}/aeorsync/system/linux/mounts.py",  # reads all mounts of the machine
     "shibokensupport/",  # the import hook of Qt, if it is installed
 )
 _SET_PTRACER: Final = 0x59616D61

@@ -33,10 +33,8 @@ from tests.support.networks.namespaces import THREAD_NAMESPACE, enter_namespace
 from tests.support.processes import patches
 
 _REQUEST_BYTES: Final = 1 << 20
-_OTHER_SYSTEMS = tuple(
-    f"aeorsync.runtime.system.{name}" for name in ("conformance", "macos.", "windows.")
-)
-_TRAY: Final = "aeorsync.desktop.tray"
+_OTHER_SYSTEMS = tuple(f"aeorsync.system.{name}" for name in ("conformance", "macos.", "windows."))
+_TRAY: Final = "aeorsync.device.desktop.tray"
 """It imports Qt, which would slow down every fork. Few commands need it."""
 _LAZY_IMPORTS: Final = (
     "anyio._backends._asyncio",

@@ -8,6 +8,6 @@
     programs    what other programs do there: hold files open, make placeholders and junctions
     selection   runs the existing folder tests on the restricted systems
 
-Only calls through `aeorsync.runtime.system` are restricted. A test's own `pathlib` calls see the
+Only calls through `aeorsync.system` are restricted. A test's own `pathlib` calls see the
 Linux disk below.
 """

@@ -11,15 +11,15 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, BinaryIO, Final, NamedTuple
 
-from aeorsync.folder.scan import ignore
-from aeorsync.runtime.system import changes, files, volumes
-from aeorsync.runtime.system.interface.changes import (
+from aeorsync.device.folder.scan import ignore
+from aeorsync.system import changes, files, volumes
+from aeorsync.system.interface.changes import (
     ChangeFeed,
     FileChange,
     PathEvent,
     WatchedTree,
 )
-from aeorsync.runtime.system.interface.files import (
+from aeorsync.system.interface.files import (
     MISSING_STAT,
     ExchangeUnsupportedError,
     FileInUseError,
@@ -29,7 +29,7 @@ from aeorsync.runtime.system.interface.files import (
     StatFields,
     StrPath,
 )
-from aeorsync.runtime.system.interface.volumes import Capabilities
+from aeorsync.system.interface.volumes import Capabilities
 from tests.support.restricted import programs
 from tests.support.restricted.systems import Capability, System
 

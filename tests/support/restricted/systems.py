@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from aeorsync.runtime.system.interface.volumes import Capabilities
-from aeorsync.runtime.system.posix import volumes as posix_volumes
-from aeorsync.runtime.system.windows import names as windows_names
+from aeorsync.system.interface.volumes import Capabilities
+from aeorsync.system.posix import volumes as posix_volumes
+from aeorsync.system.windows import names as windows_names
 
 
 class Capability(StrEnum):

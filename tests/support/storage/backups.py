@@ -5,12 +5,12 @@ from pathlib import Path
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import TreePath
-from aeorsync.storage.backup.copying import copy_folder
-from aeorsync.storage.backup.destination import Origin, mark_backup
-from aeorsync.storage.content.files import FileReader
-from aeorsync.storage.data_folder import DataFolder, open_repository
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.signing_key import load_or_create_key
+from aeorsync.node.storage.backup.copying import copy_folder
+from aeorsync.node.storage.backup.destination import Origin, mark_backup
+from aeorsync.node.storage.content.files import FileReader
+from aeorsync.node.storage.data_folder import DataFolder, open_repository
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.signing_key import load_or_create_key
 from tests.support.storage.repositories import entry_at, files, memory_repository, pull, put
 
 

@@ -8,10 +8,10 @@ import pytest
 from aeorsync.core.chunks import packed
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import parse
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.content.assembly import FilePlan, KnownHashes
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.base import StoredChunk
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.content.assembly import FilePlan, KnownHashes
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.base import StoredChunk
 
 PART_SIZE = 1024
 

@@ -12,11 +12,11 @@ from unittest.mock import patch
 
 from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.hashing import chunk_id
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.store.clone_records import ChunkRun
+from aeorsync.node.storage.store.embedded import EmbeddedStore
 from aeorsync.runtime.durable import write_all_at
-from aeorsync.runtime.system import clones, files
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.clone_records import ChunkRun
-from aeorsync.storage.store.embedded import EmbeddedStore
+from aeorsync.system import clones, files
 
 
 @contextmanager
@@ -32,7 +32,9 @@ def copying_clones() -> Iterator[None]:
         patch.multiple(
             clones, clone_range=clone_range, open_unnamed=_open_unnamed, can_clone=lambda _: True
         ),
-        patch("aeorsync.storage.store.disk_space._RELEASE_POLL_S", 0),  # copies are freed at once
+        patch(
+            "aeorsync.node.storage.store.disk_space._RELEASE_POLL_S", 0
+        ),  # copies are freed at once
     ):
         yield
 

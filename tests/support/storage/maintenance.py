@@ -4,16 +4,16 @@ from functools import partial
 
 from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.core.paths import parse
-from aeorsync.storage.commit.replaced_versions import past_versions
-from aeorsync.storage.maintenance.collector import GarbageCollector
-from aeorsync.storage.maintenance.purging import PurgeWorker
-from aeorsync.storage.records.purges import purge_and_record, read_purges
-from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots import snapshots
-from aeorsync.storage.snapshots.point_in_time import PathDifference
-from aeorsync.storage.snapshots.purge import preview_purge
-from aeorsync.storage.snapshots.restore_to_time import restore_to_time
-from aeorsync.storage.snapshots.revisions import PastRevision
+from aeorsync.node.storage.commit.replaced_versions import past_versions
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
+from aeorsync.node.storage.maintenance.purging import PurgeWorker
+from aeorsync.node.storage.records.purges import purge_and_record, read_purges
+from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots import snapshots
+from aeorsync.node.storage.snapshots.point_in_time import PathDifference
+from aeorsync.node.storage.snapshots.purge import preview_purge
+from aeorsync.node.storage.snapshots.restore_to_time import restore_to_time
+from aeorsync.node.storage.snapshots.revisions import PastRevision
 from tests.support.disks.small_disk import FakeStorageSpace
 from tests.support.storage.repositories import (
     exchange,

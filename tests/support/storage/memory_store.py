@@ -5,8 +5,7 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import AbstractContextManager, nullcontext
 
 from aeorsync.errors import CorruptError, StaleError
-from aeorsync.runtime.clock import SystemClock, WallClock
-from aeorsync.storage.store.base import (
+from aeorsync.node.storage.store.base import (
     BACKUP_DAYS,
     EPOCHS,
     EVICTION_PERMIT,
@@ -28,9 +27,10 @@ from aeorsync.storage.store.base import (
     begin_epoch,
     known_epochs,
 )
-from aeorsync.storage.store.compression import is_intact
-from aeorsync.storage.store.disk_space import StorageSpace
-from aeorsync.storage.store.movable import MovableStoreState
+from aeorsync.node.storage.store.compression import is_intact
+from aeorsync.node.storage.store.disk_space import StorageSpace
+from aeorsync.node.storage.store.movable import MovableStoreState
+from aeorsync.runtime.clock import SystemClock, WallClock
 
 
 class MemoryStore:

@@ -1,6 +1,6 @@
 """Disables the version history, for tests that create garbage by overwriting files."""
 
-from aeorsync.storage.repository import Repository
+from aeorsync.node.storage.repository import Repository
 
 
 def keep_no_versions(node: Repository) -> None:

@@ -8,17 +8,17 @@ import msgspec
 
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Entry, Vector, Version, decode_entry, parse_entry
+from aeorsync.node.storage.changes.conditions import Conditions
+from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.commit.intent import NODE_INTENT, Intent
+from aeorsync.node.storage.random_ids import first_head
+from aeorsync.node.storage.repository import MergeCounts, Repository
+from aeorsync.node.storage.snapshots.revisions import Revision
+from aeorsync.node.storage.snapshots.snapshots import Snapshot
+from aeorsync.node.storage.store.base import Head, Store
+from aeorsync.node.storage.store.embedded import EmbeddedStore
 from aeorsync.runtime.clock import WallClock
-from aeorsync.storage.changes.conditions import Conditions
-from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.intent import NODE_INTENT, Intent
-from aeorsync.storage.random_ids import first_head
-from aeorsync.storage.repository import MergeCounts, Repository
-from aeorsync.storage.snapshots.revisions import Revision
-from aeorsync.storage.snapshots.snapshots import Snapshot
-from aeorsync.storage.store.base import Head, Store
-from aeorsync.storage.store.embedded import EmbeddedStore
 from tests.support.storage.memory_store import MemoryStore
 from tests.support.timing.clock import FakeClock
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from aeorsync.core.auth.access import Access
 from aeorsync.core.paths import from_key
-from aeorsync.search import database
-from aeorsync.search.finder import (
+from aeorsync.node.search import database
+from aeorsync.node.search.finder import (
     Finder,
     FoundIn,
     SearchCursor,
@@ -16,10 +16,10 @@ from aeorsync.search.finder import (
     SearchMatch,
     SearchQuery,
 )
-from aeorsync.search.index import SearchIndex
-from aeorsync.search.index_updater import IndexUpdater
-from aeorsync.search.words import parse_query
-from aeorsync.storage.repository import Repository
+from aeorsync.node.search.index import SearchIndex
+from aeorsync.node.search.index_updater import IndexUpdater
+from aeorsync.node.search.words import parse_query
+from aeorsync.node.storage.repository import Repository
 from tests.support.storage.repositories import memory_repository, put
 from tests.support.timing.clock import FakeClock
 

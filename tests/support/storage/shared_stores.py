@@ -5,9 +5,9 @@ from pathlib import Path
 
 from obstore.store import MemoryStore as Bucket
 
+from aeorsync.node.storage.shared.store import SharedStore
+from aeorsync.node.storage.store.base import Head
 from aeorsync.runtime.clock import WallClock
-from aeorsync.storage.shared.store import SharedStore
-from aeorsync.storage.store.base import Head
 from tests.support.storage.postgres import PostgresServer
 
 

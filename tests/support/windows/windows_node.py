@@ -4,8 +4,8 @@ import json
 from pathlib import Path
 
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
+from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.remote.trust import trust_cluster
-from aeorsync.storage.data_folder import DataFolder
 from tests.support.nodes.processes import NodeProcess
 from tests.support.windows.wine import WindowsUser
 

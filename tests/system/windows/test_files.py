@@ -11,14 +11,14 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.runtime.system import files, volumes
-from aeorsync.runtime.system.interface.files import (
+from aeorsync.system import files, volumes
+from aeorsync.system.interface.files import (
     MISSING_STAT,
     FileInUseError,
     ImpossibleNameError,
 )
-from aeorsync.runtime.system.windows import access, entries, handles, native, security
-from aeorsync.runtime.system.windows.volumes import capabilities_of_type
+from aeorsync.system.windows import access, entries, handles, native, security
+from aeorsync.system.windows.volumes import capabilities_of_type
 
 READ, WRITE = 0x80000000, 0x40000000
 JUNCTION_TAG, SYMLINK_TAG, DEDUP_TAG, CLOUD_TAG = 0xA0000003, 0xA000000C, 0x80000013, 0x9000001A

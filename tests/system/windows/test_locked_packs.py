@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from aeorsync.errors import UnavailableError
-from aeorsync.runtime.system.windows.handles import Handle
-from aeorsync.storage.store.base import StoredChunk
-from aeorsync.storage.store.packs import Packs
+from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.packs import Packs
+from aeorsync.system.windows.handles import Handle
 
 CHUNK = StoredChunk(b"n" * 32, 0, 5, b"hello")
 

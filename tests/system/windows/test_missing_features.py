@@ -2,10 +2,10 @@
 
 import pytest
 
-from aeorsync.runtime.system import changes, files, locks, volumes
-from aeorsync.runtime.system.checking import CheckFailedError, NotSupportedError, find_checks
-from aeorsync.runtime.system.windows import native
-from aeorsync.runtime.system.windows.volumes import capabilities_of_type
+from aeorsync.system import changes, files, locks, volumes
+from aeorsync.system.checking import CheckFailedError, NotSupportedError, find_checks
+from aeorsync.system.windows import native
+from aeorsync.system.windows.volumes import capabilities_of_type
 
 CHECKS = {one.name: one.function for one in find_checks()}
 

@@ -8,8 +8,8 @@ from ipaddress import IPv4Address
 
 import pytest
 
-from aeorsync.runtime.system import network
-from aeorsync.runtime.system.windows.adapters import gateway_in_forward_table
+from aeorsync.system import network
+from aeorsync.system.windows.adapters import gateway_in_forward_table
 
 
 class Greeter(asyncio.Protocol):

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from aeorsync.runtime.system import processes
+from aeorsync.system import processes
 
 # This launcher has no job of its own, like a real one that is killed before it has made one.
 LAUNCHER = """

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from aeorsync.runtime import service_log
-from aeorsync.runtime.system.interface.services import ServiceDefinition
-from aeorsync.runtime.system.windows import services, supervisor
+from aeorsync.system.interface.services import ServiceDefinition
+from aeorsync.system.windows import services, supervisor
 
 FAIL_TWICE = """
 import os, pathlib, sys

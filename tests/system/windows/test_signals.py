@@ -9,14 +9,14 @@ from ctypes import wintypes
 
 import pytest
 
-from aeorsync.runtime.system import processes
-from aeorsync.runtime.system.windows import native
+from aeorsync.system import processes
+from aeorsync.system.windows import native
 
 WM_CLOSE, WM_ENDSESSION = 0x10, 0x16
 STOPS_IN_ORDER = """
 import asyncio, os
-from aeorsync.runtime.system import processes
-from aeorsync.runtime.system.interface.processes import Signal
+from aeorsync.system import processes
+from aeorsync.system.interface.processes import Signal
 async def main():
     stop = asyncio.Event()
     processes.add_signal_handler(Signal.TERMINATE, stop.set)
@@ -55,7 +55,7 @@ def test_closing_the_console_stops_a_process_in_order() -> None:
     # Windows calls the handler in a new thread. A test cannot close a console window.
     close = """
 import threading
-from aeorsync.runtime.system.windows import signals
+from aeorsync.system.windows import signals
 threading.Thread(target=signals._console_handler, args=[2], daemon=True).start()
 """.replace("\n", "\n    ")
     source = STOPS_IN_ORDER.replace("print(os.getpid(), flush=True)", close)
@@ -66,7 +66,7 @@ threading.Thread(target=signals._console_handler, args=[2], daemon=True).start()
 
 def test_ctrl_break_is_an_interrupt() -> None:
     press = """
-from aeorsync.runtime.system.windows import signals
+from aeorsync.system.windows import signals
 assert signals._console_handler(1)
 """.replace("\n", "\n    ")
     source = STOPS_IN_ORDER.replace("TERMINATE", "INTERRUPT")
@@ -89,7 +89,7 @@ def test_a_child_behind_a_launcher_is_stopped_in_order() -> None:
 def test_a_busy_worker_ends_when_its_parent_is_killed() -> None:
     source = """
 import sys
-from aeorsync.runtime.system import processes
+from aeorsync.system import processes
 worker, _ = processes.start_worker([sys.executable, "-c", "import time; time.sleep(120)"])
 print(worker.pid, flush=True)
 sys.stdin.read()

@@ -17,7 +17,7 @@ from aeorsync.config.target import resolve_target
 from aeorsync.config.values import RawValue, parse_auth
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError
-from aeorsync.runtime.system import user
+from aeorsync.system import user
 
 
 def test_settings_are_in_local_app_data_unless_an_absolute_xdg_variable_is_set(

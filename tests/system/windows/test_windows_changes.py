@@ -8,8 +8,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from aeorsync.runtime.system import changes, files
-from aeorsync.runtime.system.interface.changes import ChangeFeed, FileChange
+from aeorsync.system import changes, files
+from aeorsync.system.interface.changes import ChangeFeed, FileChange
 
 ADDED, REMOVED, MODIFIED = 1, 2, 3
 

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
+from aeorsync.device.folder.ledger.lock import FolderLock
 from aeorsync.errors import BusyError
-from aeorsync.folder.ledger.lock import FolderLock
-from aeorsync.runtime.system import locks
-from aeorsync.runtime.system.interface.files import FileDescriptor
-from aeorsync.runtime.system.windows import security
+from aeorsync.system import locks
+from aeorsync.system.interface.files import FileDescriptor
+from aeorsync.system.windows import security
 
 
 def test_the_claim_of_another_user_is_reported_as_such(

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from aeorsync.folder.ledger.registry import FolderRegistry
+from aeorsync.device.folder.ledger.registry import FolderRegistry
 from tools.folders.trees import walk
 from tools.product.household.model import DOCUMENTS, Household, owner_of
 from tools.product.scripts import SHARED_TOP, is_within, parent_of

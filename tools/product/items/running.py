@@ -30,11 +30,11 @@ from msgspec.structs import replace
 
 from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.core.hashing import content_hash
-from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import ProblemReason
-from aeorsync.folder.model.options import Options
-from aeorsync.folder.moves.synced_path import PathMovedError
-from aeorsync.folder.plan.withheld import release_withheld
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.events import ProblemReason
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.moves.synced_path import PathMovedError
+from aeorsync.device.folder.plan.withheld import release_withheld
 from tests.support.api.public_links import CURL
 from tests.support.commands.machines import accept
 from tests.support.folders.synced_folders import SyncedFolder

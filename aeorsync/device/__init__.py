@@ -1,0 +1,1 @@
+"""The program on a user's computer: synced folders, mounts and the desktop app."""

@@ -1,0 +1,300 @@
+"""Withholds local files that were ignored until their rule went away without the user's consent.
+
+The journal keeps the text of every ignore file as of the last full pass: the *accepted* rules. A
+new file that they ignore is withheld, unless the user has edited the ignore file locally.
+
+    the rule went away because                                  the files that it ignored
+    --------------------------                                  -------------------------
+    the ignore file was edited locally                          are uploaded
+    it was edited, deleted or moved on the server               are withheld
+    it was deleted locally, as the first step of ``rm -r``      are withheld
+    its directory was moved locally, and another took the name  moved away with it
+
+The outermost ignored path is recorded in the transaction that accepts the new rules. The record
+covers everything at and below that path that was never synced. It follows a rename of the parent
+directory. It also outlasts a deletion of the path itself, which may be half of a save or a
+rebuild. It is removed when the user releases it, when a rule ignores the path again, or when the
+parent directory is deleted.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Set as AbstractSet
+from typing import Final
+
+from msgspec.structs import replace
+
+from aeorsync.core.dicts import group_pairs
+from aeorsync.device.folder.context import PassContext
+from aeorsync.device.folder.disk import directory_ids
+from aeorsync.device.folder.ledger import withheld_paths
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.local_checks.exclusions import remote_private_folders
+from aeorsync.device.folder.model import local, waits
+from aeorsync.device.folder.model.local import LocalChanges
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.model.remote import is_folder
+from aeorsync.device.folder.model.steps import Plan
+from aeorsync.device.folder.model.waits import Wait
+from aeorsync.device.folder.scan.ignore import IGNORE_FILE_NAME, Ignore
+from aeorsync.device.folder.scan.scan import Scan
+from aeorsync.runtime import command_lines
+
+type IgnoreFileTexts = Mapping[str, Sequence[str]]
+"""The versions of each directory's ignore file; there are several during a conflict."""
+
+_MESSAGE: Final = (
+    "it was ignored until its rule in {file} was removed, so it is not uploaded. Ignore it again,"
+    " move it or delete it. To upload it: {command}"
+)
+
+
+_LEFT_BEHIND_MESSAGE: Final = (
+    "its folder on the server may be open to more people now, or was made private or purged, so it"
+    " is not uploaded. Move it to where it belongs; this sync does not encrypt it. To upload it"
+    " here: {command}"
+)
+
+_FOUND_MESSAGE: Final = (
+    "it was here before this folder was connected, and the server has no such version, so it is"
+    " not uploaded. Delete it to get the server's state, or move it to your own files. To give it"
+    " to everyone in the share: {command}"
+)
+
+
+class _StoredRules:
+    """Ignore rules that come from stored texts instead of the disk."""
+
+    def __init__(self, texts: IgnoreFileTexts, options: Ignore | None = None) -> None:
+        self._texts = texts
+        self._rules = {"": (options or Ignore.parse()).with_texts(texts.get("", ()))}
+        self._ignored: dict[str, str] = {}
+
+    def outermost_ignored(self, path: str, *, is_folder: bool) -> str | None:
+        """Return the ignored directory that a path is in, or the path itself if it is ignored."""
+        parent = local.parent(path)
+        if parent not in self._rules and parent not in self._ignored:
+            for ancestor in local.paths_down_to(parent):
+                self._load_folder_rules(ancestor)
+        if parent in self._ignored:
+            return self._ignored[parent]
+        return path if self._rules[parent].ignores(local.name(path), is_folder=is_folder) else None
+
+    def _load_folder_rules(self, folder: str) -> None:
+        if folder in self._rules or folder in self._ignored:
+            return
+        if ignored := self.outermost_ignored(folder, is_folder=True):
+            self._ignored[folder] = ignored
+        else:
+            rules = self._rules[local.parent(folder)].for_subdirectory(local.name(folder), None)
+            self._rules[folder] = rules.with_texts(self._texts.get(folder, ()))
+
+
+def withheld_predicate(ledger: Ledger) -> Callable[[str, bool], bool]:
+    """Return a test of whether a new file or directory is withheld, or about to be. Blocking."""
+    recorded, accepted = ledger.journal.withheld.all(), ledger.journal.accepted_rules.all()
+    rules = _StoredRules(accepted)
+
+    def is_protected(path: str, is_directory: bool) -> bool:  # noqa: FBT001
+        if recorded and local.is_within(path, recorded.keys()):
+            return True
+        return bool(accepted and rules.outermost_ignored(path, is_folder=is_directory))
+
+    return is_protected
+
+
+class WithheldFinder:
+    """Finds the withheld paths among the local changes of one pass. Blocking."""
+
+    def __init__(
+        self,
+        context: PassContext,
+        options: Options,
+        scan: Scan,
+        local_changes: LocalChanges,
+    ) -> None:
+        """Prepare the search, given the last scan of the pass and its changes."""
+        self._context = context
+        self._journal = context.ledger.journal
+        self._options = options
+        self._unread = scan.unread.union(
+            folder for folder, texts in scan.ignore_texts.items() if not texts
+        )
+        self._current_texts = {
+            folder: texts for folder, texts in scan.ignore_texts.items() if texts
+        }
+        self._local_changes = local_changes
+        self._new_paths = {
+            path: is_folder(change.fingerprint)
+            for path, change in local_changes.items()
+            if change.fingerprint is not None and change.is_untracked
+        }
+
+    def find(self, *, is_full: bool) -> dict[str, str]:
+        """Return the paths that must not be uploaded, each with the withheld path that covers it.
+
+        A full pass also accepts the rules that are on the disk now.
+        """
+        if not (self._new_paths or is_full):
+            return {}
+        accepted, recorded = self._journal.accepted_rules.all(), self._journal.withheld.all()
+        if not (accepted or recorded or self._current_texts):
+            return {}
+        added = (
+            self._no_longer_ignored(accepted, is_full=is_full)
+            | self._find_moved_withheld(recorded)
+        ) - {*recorded}
+        recorded |= self._parent_ids(added)
+        withheld = {
+            path: covering[-1]
+            for path in (self._new_paths if recorded else ())
+            if (
+                covering := [
+                    ancestor for ancestor in local.path_and_ancestors(path) if ancestor in recorded
+                ]
+            )
+        }
+        ledger = self._context.ledger
+        with ledger.transaction():
+            withheld_paths.add_once_ignored(ledger, {path: recorded[path] for path in added})
+            if is_full and "" not in self._unread:
+                self._accept_current_rules(accepted)
+                obsolete = self._find_obsolete_records(recorded, {*withheld.values()})
+                withheld_paths.remove(ledger, obsolete)
+        return withheld
+
+    def _no_longer_ignored(self, accepted: IgnoreFileTexts, *, is_full: bool) -> set[str]:
+        """Return the outermost new paths that the accepted rules ignore."""
+        # During a restore, a local change of an ignore file may be part of the damage.
+        trusts_own_changes = is_full and self._options.restore is None
+        texts = self._with_own_changes(accepted) if trusts_own_changes else accepted
+        rules = _StoredRules(texts)
+        outermost = {
+            rules.outermost_ignored(at, is_folder=kind) for at, kind in self._new_paths.items()
+        }
+        loosened = {
+            folder
+            for folder in (
+                texts.keys() | self._current_texts.keys() if is_full and self._unread else ()
+            )
+            if _may_ignore_less(texts.get(folder, ()), self._current_texts.get(folder, ()))
+            and (folder in self._current_texts or not self._is_unread(folder))
+        }
+        for path in self._unread - {""}:
+            if not loosened.isdisjoint(("", *local.path_and_ancestors(path))):
+                # Nobody knows what an unreadable directory contains, so all of it is withheld.
+                is_file = self._context.root.file_size(path) is not None
+                outermost.add(rules.outermost_ignored(path, is_folder=False) if is_file else path)
+        return {path for path in outermost if path is not None}
+
+    def _with_own_changes(self, accepted: IgnoreFileTexts) -> IgnoreFileTexts:
+        """Return the accepted rules with those changes that the user has made here."""
+        changed = [
+            folder
+            for folder in accepted.keys() | self._current_texts.keys()
+            if accepted.get(folder) != self._current_texts.get(folder)
+        ]
+        if not changed:
+            return accepted
+        texts = dict(accepted)
+        before = _StoredRules(accepted, Ignore.parse(self._options.include, self._options.exclude))
+        ids = directory_ids.read_ids(self._context.root, changed)
+        for folder in changed:
+            path = local.join(folder, IGNORE_FILE_NAME)
+            # Nobody else can have edited an ignore file that is not synced.
+            is_own = path in self._local_changes or before.outermost_ignored(path, is_folder=False)
+            was = directory_ids.stored_directory_id(self._context.ledger.synced_state(folder))
+            now = ids.get(folder, directory_ids.UNKNOWN)
+            is_other_directory = was != now and directory_ids.is_comparable(was, now)
+            if is_other_directory or (is_own and folder in self._current_texts):
+                texts[folder] = self._current_texts.get(folder, ())
+        return texts
+
+    def _find_moved_withheld(self, recorded: Mapping[str, int]) -> set[str]:
+        """Return the new paths of withheld entries whose directory was renamed."""
+        known = {(local.name(path), id_) for path, id_ in recorded.items() if id_}
+        names = {name for name, _ in known}
+        alike = (
+            path for path in self._new_paths if path not in recorded and local.name(path) in names
+        )
+        ids = self._parent_ids(alike) if known else {}
+        return {path for path, id_ in ids.items() if (local.name(path), id_) in known}
+
+    def _parent_ids(self, paths: Iterable[str]) -> dict[str, int]:
+        parents = {path: local.parent(path) for path in paths}
+        ids = directory_ids.read_ids(self._context.root, {*parents.values()}) if parents else {}
+        return {path: ids.get(parent, directory_ids.UNKNOWN) for path, parent in parents.items()}
+
+    def _accept_current_rules(self, accepted: IgnoreFileTexts) -> None:
+        gone = [
+            one for one in accepted.keys() - self._current_texts.keys() if not self._is_unread(one)
+        ]
+        self._journal.accepted_rules.remove(gone)
+        self._journal.accepted_rules.update(self._current_texts)
+
+    def _find_obsolete_records(
+        self, recorded: Iterable[str], in_use: AbstractSet[str]
+    ) -> list[str]:
+        """Return the recorded paths that no longer protect anything."""
+        context, rules = self._context, _StoredRules(self._current_texts)
+        above_unread = local.ancestor_folders(self._unread)
+        ended = []
+        for path in recorded:
+            if path in in_use or path in above_unread or self._is_unread(path):
+                continue
+            parent = local.parent(path)
+            if (
+                rules.outermost_ignored(path, is_folder=context.root.file_size(path) is None)
+                or context.ledger.synced_state(path) is not None
+                or (parent and not context.root.exists(parent))
+            ):
+                ended.append(path)
+        return ended
+
+    def _is_unread(self, path: str) -> bool:
+        return local.is_within(path, self._unread)
+
+
+def withhold_uploads(
+    context: PassContext, withheld: Mapping[str, str], plan: Plan
+) -> Iterator[Wait]:
+    """Yield the waits of the uploads that are ``withheld``, as `WithheldFinder.find` says.
+
+    Uploads into a private folder get the wait of `exclusions`, since no release would help them.
+    """
+    if not withheld:
+        return
+    private = remote_private_folders(context.ledger, local.ancestor_folders(withheld))
+    uploads = group_pairs(
+        (withheld[upload.path], upload.path)
+        for upload in plan.uploads
+        if upload.path in withheld and not local.is_within(upload.path, private)
+    )
+    for path in sorted(uploads):
+        command = command_lines.release_withheld_command(context.root.path, path)
+        message = _LEFT_BEHIND_MESSAGE if path in context.ledger.journal.left_behind else _MESSAGE
+        if path in context.ledger.journal.found_in_shares:
+            message = _FOUND_MESSAGE
+        text = message.format(file=IGNORE_FILE_NAME, command=local.printable(command))
+        yield Wait(waits.WITHHELD, path, text, uploads[path])
+
+
+def release_withheld(ledger: Ledger, path: str) -> list[str]:
+    """Allow the upload of what is withheld at or below a path; return these paths. Blocking."""
+    with ledger.transaction():
+        ledger.detect_external_writes()  # a client may be running
+        paths = [one for one in ledger.journal.withheld.all() if local.is_inside(one, path)]
+        withheld_paths.remove(ledger, paths)
+        for moved, move in ledger.journal.exposing_moves.all().items():
+            if local.is_inside(moved, path):
+                ledger.journal.exposing_moves.update({moved: replace(move, is_released=True)})
+                paths.append(moved)
+        if paths:
+            ledger.journal.needs_rescan = True
+    return paths
+
+
+def _may_ignore_less(old: Sequence[str], new: Sequence[str]) -> bool:
+    """Whether a change of an ignore file is more than the addition of patterns that ignore."""
+    before, after = ("\n".join(texts).splitlines() for texts in (old, new))
+    is_negated = any(line.startswith("!") for line in after)
+    return before != after and (is_negated or not set(before) <= set(after))

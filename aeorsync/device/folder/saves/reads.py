@@ -1,0 +1,154 @@
+"""Finds out whether programs have used a file, and whether they have read a downloaded version.
+
+A mount sees every read (`mount_reads`). In a synced folder (`DiskReads`), the access time tells:
+a download gets one that no read produces. This client and search indexers read without
+changing it.
+
+    the program saves          the access time of the download is found
+    -----------------          ----------------------------------------
+    in place                   on the same file, unless the new content was read before the check
+    through a temporary file   nowhere, because the download no longer exists
+
+An `AccessWatch` closes both gaps, but only while the client runs, and only on Linux.
+"""
+
+import os
+from collections.abc import Mapping
+from contextlib import closing, suppress
+from functools import cached_property
+from typing import Final, Protocol
+
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.model import local
+from aeorsync.device.folder.model.local import SyncedState
+from aeorsync.errors import AeorError
+from aeorsync.system import changes, files
+from aeorsync.system.interface.changes import AccessWatch
+from aeorsync.system.interface.files import UNREAD_OFFSET_NS
+
+MAX_WATCHED_FILES: Final = 128
+_PROBE_MTIME_NS: Final = 1_000_000_000 * 1_000_000_000
+
+
+class ReadEvidence(Protocol):
+    """Evidence of what programs have done with the files of a folder. Blocking."""
+
+    def last_use_ns(self, path: str, synced: SyncedState, now_ns: int) -> int:
+        """Return when a program may last have read or written the synced version, or 0."""
+
+    def last_read_ns(self, path: str, synced: SyncedState) -> int:
+        """Return when a program has certainly read the synced version, or 0."""
+
+    def is_open(self, path: str) -> bool:
+        """Whether a program is known to have a file open, even if only for reading."""
+
+    def watch(self, path: str, location: str) -> bool:
+        """Observe the file at ``location``, which is or becomes ``path``.
+
+        Return False if this disk or system cannot do that.
+        """
+
+    def was_read(self, path: str, synced: SyncedState) -> bool | None:
+        """Whether a program has read the downloaded version. None if that is unknown."""
+
+    def is_written_afresh(self, path: str, inode: int, since_ns: int) -> bool:
+        """Whether a file's writers are known to have had no version from before ``since_ns``."""
+
+    def retain(self, downloads: Mapping[str, int]) -> None:
+        """Stop observing all files except these, which are given with their inodes."""
+
+
+class DiskReads:
+    """The `ReadEvidence` of a synced folder."""
+
+    def __init__(self, root: SafeRoot) -> None:
+        self._root = root
+        self._watches: dict[int, AccessWatch] = {}  # by inode
+        self._read_inodes = set[int]()  # a watch forgets a read once it has reported it
+
+    def last_use_ns(self, path: str, synced: SyncedState, now_ns: int) -> int:
+        if not self._records_reads:
+            return now_ns
+        metadata = self._stat(path)
+        if metadata is None or _is_unread(metadata, synced):
+            return 0
+        return max(metadata.st_atime_ns, metadata.st_ctime_ns)
+
+    def last_read_ns(self, path: str, synced: SyncedState) -> int:
+        metadata = self._stat(path)
+        if metadata is None or metadata.st_atime_ns <= synced.fingerprint.mtime_ns:
+            return 0
+        return metadata.st_atime_ns if self._records_reads else 0
+
+    def is_open(self, path: str) -> bool:
+        with (
+            suppress(AeorError),
+            self._root.open_parent(path) as (folder, name),
+            folder.open(name) as handle,
+        ):
+            return files.is_open_elsewhere(handle)
+        return False
+
+    def watch(self, path: str, location: str) -> bool:  # noqa: ARG002
+        volume = self._root.volume
+        # Network and FUSE file systems keep a replaced file under a hidden name while it is open.
+        if volume.is_network or not volume.has_stable_inodes or not self._records_reads:
+            return False
+        if len(self._watches) >= 2 * MAX_WATCHED_FILES:
+            return True  # a bulk download, of which `retain` would keep few files
+        with suppress(AeorError, OSError), self._root.open_parent(location) as (folder, name):
+            if (metadata := folder.stat(name)) and local.inode(metadata) in self._watches:
+                return True
+            with folder.open(name) as handle:
+                watch = changes.watch_access(handle)
+            if watch is not None:
+                watch.was_written_first()  # forgets the close above, which counts as a read
+                self._watches[local.inode(watch.stat())] = watch
+            return watch is not None
+        return False
+
+    def was_read(self, path: str, synced: SyncedState) -> bool | None:
+        inode = synced.fingerprint.inode
+        if (watch := self._watches.get(inode)) is None:
+            metadata = self._stat(path)
+            if metadata is None or local.inode(metadata) != inode:
+                return None
+            return not (_is_unread(metadata, synced) and self._records_reads)
+        metadata = watch.stat()  # first, or it could show a read of a save that has just happened
+        if not (watch.was_written_first() or _is_unread(metadata, synced)):
+            self._read_inodes.add(inode)
+        return inode in self._read_inodes
+
+    def is_written_afresh(self, path: str, inode: int, since_ns: int) -> bool:  # noqa: ARG002
+        return False  # Linux tells only root which program uses a file
+
+    def retain(self, downloads: Mapping[str, int]) -> None:
+        for inode in self._watches.keys() - downloads.values():
+            self._watches.pop(inode).close()
+            self._read_inodes.discard(inode)
+
+    def _stat(self, path: str) -> os.stat_result | None:
+        with suppress(AeorError), self._root.open_parent(path) as (folder, name):
+            return folder.stat(name)
+        return None
+
+    @cached_property
+    def _records_reads(self) -> bool:
+        """Whether the disk stores exact access times, and a read changes them."""
+        with (
+            suppress(AeorError, OSError),
+            self._root.open_directory() as top,
+            closing(top.create_staged_file()) as probe,
+        ):
+            probe.write(b"\0")
+            files.set_times(probe.handle, _PROBE_MTIME_NS)
+            before = files.fstat(probe.handle).st_atime_ns
+            files.read_at(probe.handle, 1, 0)
+            after = files.fstat(probe.handle).st_atime_ns
+            return before == _PROBE_MTIME_NS - UNREAD_OFFSET_NS != after
+        return False
+
+
+def _is_unread(metadata: os.stat_result, synced: SyncedState) -> bool:
+    """Whether a file still has the access time that its download gave it."""
+    return metadata.st_atime_ns == synced.fingerprint.mtime_ns - UNREAD_OFFSET_NS

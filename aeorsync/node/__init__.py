@@ -1,0 +1,1 @@
+"""The server: stores files, serves them, and replicates them to other nodes."""

@@ -1,0 +1,98 @@
+"""Describes the changes that do not reach a node, for the status and the attention list.
+
+cause              listed while
+rejected-here      this node rejects entries of the peer
+rejected-by-peer   the peer rejects entries of this node
+omitted            files are too large for the peer, which is an AeorDB node
+
+Each node of a pair learns of a rejection from their sync cycles. A peer that is paused or offline
+is not listed, because no cycle can show that the cause has ended.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+
+from aeorsync.core.replication.failure_detector import Presence
+from aeorsync.node.api.cluster.peers import describe_peers
+from aeorsync.node.api.state.node import Node
+from aeorsync.node.cluster.connections.peer_connection import PeerConnection
+from aeorsync.runtime import blocking
+from aeorsync.wire import limits
+from aeorsync.wire.file_limit import format_limit
+
+_MAX_NAMED_FILES: Final = 5
+_TOO_LARGE_REASON: Final = "the file is larger than"
+"""How every release begins its reason for rejecting a file because of its size."""
+
+
+class PeerRejection(msgspec.Struct, frozen=True):
+    """Changes that do not get from this node to a peer, or from the peer to this node.
+
+    Attributes:
+        node_id: Id of the peer.
+        cause: ``rejected-here``, ``rejected-by-peer``, or ``omitted`` if files are too large for
+            an AeorDB node.
+        text: Which changes are affected, and what to do.
+    """
+
+    node_id: int
+    cause: str
+    text: str
+
+
+async def list_rejections(node: Node) -> list[PeerRejection]:
+    """Return the rejections on all peer connections."""
+    rejections = []
+    for connection in list(node.member.connections.all.values()):
+        if connection.record.enabled and connection.presence.state is not Presence.FAILED:
+            rejections += await _rejections_of_peer(node, connection)
+    return rejections
+
+
+async def _rejections_of_peer(node: Node, connection: PeerConnection) -> list[PeerRejection]:
+    record, rejections = connection.record, connection.rejections
+    here = rejections.here if record.pulls else None
+    there = rejections.by_peer if record.pushes else None
+    omitted: Sequence[str] = ()
+    if connection.versionless is not None:
+        omitted = await node.member.versionless.omitted_files(record.id)
+    if here is None and there is None and not omitted:
+        return []
+    [peer] = await describe_peers(node, [connection.peer_state()])
+    name = peer.display_name
+    texts = {}
+    if here is not None:
+        texts["rejected-here"] = (
+            f"This node cannot store some changes from the node {name} ({here}). They are kept "
+            "on that node, and will arrive once the cause is gone."
+        )
+    if there is not None:
+        metadata = (await blocking.run(node.member.roster.facts.all)).get(peer.node_id)
+        is_older = metadata is None or not metadata.max_file_size
+        texts["rejected-by-peer"] = _explain_peer_rejection(name, there, is_older=is_older)
+    if omitted:
+        texts["omitted"] = _explain_omission(name, omitted)
+    return [PeerRejection(peer.node_id, cause, text) for cause, text in texts.items()]
+
+
+def _explain_peer_rejection(name: str, summary: str, *, is_older: bool) -> str:
+    text = f"The node {name} cannot store some changes from this node"
+    text += f" ({summary})." if summary else ". Run aeorsync status there to see which."
+    text += " They are kept here, and will arrive once the cause is gone."
+    if is_older and (not summary or _TOO_LARGE_REASON in summary):
+        limit = format_limit(limits.UNANNOUNCED_MAX_FILE)
+        text += f" To accept files of over {limit}, that node needs an upgrade."
+    return text
+
+
+def _explain_omission(name: str, paths: Sequence[str]) -> str:
+    names = ", ".join(paths[:_MAX_NAMED_FILES])
+    if len(paths) > _MAX_NAMED_FILES:
+        names += f" and {len(paths) - _MAX_NAMED_FILES} more"
+    return (
+        f"The AeorDB node {name} does not get files of over "
+        f"{format_limit(limits.UNANNOUNCED_MAX_FILE)}: {names}. It keeps any earlier version that "
+        "it has. If it needs such a file, split the file into smaller ones."
+    )

@@ -1,0 +1,118 @@
+"""Describes past and discarded versions, and fetches their data from peers."""
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from itertools import islice
+
+from aeorsync.core.auth.access import Access
+from aeorsync.core.merge import discarded_versions
+from aeorsync.core.paths import TreePath, to_key
+from aeorsync.core.versions import Content, Version, kind_name
+from aeorsync.errors import UnavailableError
+from aeorsync.node.api.state.node import Node
+from aeorsync.node.storage.commit import replaced_versions
+from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.commit.resolved_conflicts import PastVersion, discarded_version_key
+from aeorsync.node.storage.content.files import LostChunkError
+from aeorsync.runtime import blocking, command_lines
+from aeorsync.wire.conflicts import RetainedVersion
+
+_BATCH_SIZE = 200
+
+
+def with_discarded_versions[T](
+    draft: Draft, path: TreePath, operation: Callable[[Draft], T], access: Access
+) -> tuple[T, list[RetainedVersion]]:
+    """Run an operation in the writer thread and return the versions that it discards.
+
+    No versions are returned to a caller that may not read the path.
+    """
+    key = to_key(path)
+    before = draft.entry(key)
+    done = operation(draft)
+    if before is None or (after := draft.entry(key)) is None or not access.may_read(path):
+        return done, []
+    return done, retained_versions(draft, path, discarded_versions(before, after))
+
+
+def retained_versions(
+    draft: Draft, path: TreePath, replaced: Iterable[Version]
+) -> list[RetainedVersion]:
+    """Return the replaced versions that the current operation retains for a restore."""
+    return [
+        describe_past_version(path, PastVersion(one, draft.now_ms, "given up"))
+        for one in replaced
+        if _is_retained(draft, to_key(path), one)
+    ]
+
+
+def _is_retained(draft: Draft, key: bytes, version: Version) -> bool:
+    record_keys = (
+        replaced_versions.replaced_version_key(key, version),
+        discarded_version_key(key, version.id),
+    )
+    return any(
+        record_key is not None and draft.entry(record_key) is not None
+        for record_key in record_keys
+    )
+
+
+def describe_past_version(path: TreePath, found: PastVersion) -> RetainedVersion:
+    """Return the description of a past version, and how to restore it."""
+    version = found.version
+    return RetainedVersion(
+        version=version.id,
+        kind=kind_name(version.kind),
+        size=version.content.size,
+        content_hash=version.content.hash.hex(),
+        mtime=version.mtime // 1_000_000,
+        written_at=found.arrived_ms,
+        given_up_at=found.until,
+        end=found.end,
+        restore=f"aeorsync restore {command_lines.quote_posix(path)} --version {version.id}",
+    )
+
+
+async def require_contents(node: Node, find: Callable[[], Iterable[Content]]) -> None:
+    """Fetch the contents that ``find`` returns, and fail if any are unavailable."""
+    if await fetch_missing_contents(node, find):
+        raise content_unavailable_error()
+
+
+async def fetch_missing_contents(
+    node: Node, find: Callable[[], Iterable[Content]]
+) -> list[Content]:
+    """Fetch missing contents from peers. Return those that no reachable node has."""
+    missing = await blocking.run(lambda: list(_incomplete_contents(node, find())))
+    if missing:
+        with suppress(UnavailableError):
+            await node.member.snapshot_trees.fetch_contents(missing)
+        missing = await blocking.run(lambda: list(_incomplete_contents(node, missing)))
+    return missing
+
+
+def _incomplete_contents(node: Node, contents: Iterable[Content]) -> Iterator[Content]:
+    """Yield the contents that are incomplete on this node. Pin the others for a day."""
+    rest = iter(contents)
+    while batch := list(islice(rest, _BATCH_SIZE)):
+        if node.repository.touch_file_chunks(batch)[0]:
+            yield from (
+                content for content in batch if node.repository.chunks_to_fetch([content])[0]
+            )
+
+
+def missing_chunks(node: Node, content: Content) -> list[bytes]:
+    """Return the ids of chunks of a file that this node lacks or cannot read. Blocking."""
+    try:
+        return [*node.repository.chunks_to_fetch([content])[0]]
+    except LostChunkError as error:
+        return [*error.chunks]
+
+
+def content_unavailable_error() -> UnavailableError:
+    """Return the error for a restore whose content no reachable node has."""
+    return UnavailableError(
+        "no reachable node has the content to restore. If a node is offline, try again when "
+        "it is back. Old versions are removed when disk space is low; in that case, use "
+        "another version, or a backup"
+    )
