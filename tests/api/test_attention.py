@@ -10,7 +10,7 @@ import pytest
 
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.errors import CorruptError
-from aeorsync.node.api.attention import node_entries, suspension_entries
+from aeorsync.node.api.attention import access_entries, cluster_entries, node_entries
 from aeorsync.node.api.state import damaged_files
 from aeorsync.node.api.state.backups import BackupMonitor
 from aeorsync.node.cluster.peers.records import PeerState, SyncStatus
@@ -107,7 +107,7 @@ def test_reports_read_neither_all_files_nor_all_shares_again(
     before = attention(call)
     too_slow = Mock(side_effect=AssertionError)
     monkeypatch.setattr(damaged_files, "find_unreadable_files", too_slow)
-    monkeypatch.setattr(suspension_entries, "find_suspensions", too_slow)
+    monkeypatch.setattr(access_entries, "find_suspensions", too_slow)
     put(call, "/other.txt")
     reply = call.json("POST", "/devices/reports", json={"report": report_body()})
     assert reply["attention"] == before
@@ -276,7 +276,7 @@ def test_trouble_of_a_peer_is_listed_while_it_is_connected(
     call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     entry = AttentionItem(id="disk-full", kind="disk", text="Full.")
-    call.here.node.feature_state(node_entries.PeerEntries).by_node_id[2] = [entry]
+    call.here.node.feature_state(cluster_entries.PeerEntries).by_node_id[2] = [entry]
     set_peer(call, monkeypatch, state="active")
     monkeypatch.setattr(call.here.node.member, "node_names", lambda: {2: "attic"})
     assert attention(call)[0]["text"] == "On the node attic: Full."

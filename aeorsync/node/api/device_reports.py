@@ -19,8 +19,9 @@ from uuid import UUID
 import msgspec
 
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
+from aeorsync.node.api.attention.cluster_entries import PeerEntries
 from aeorsync.node.api.attention.listing import list_for_report
-from aeorsync.node.api.attention.node_entries import PeerEntries, list_own_entries
+from aeorsync.node.api.attention.node_entries import list_own_entries
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.request.credentials import caller_node_id
 from aeorsync.node.api.state.device_reports import Now

@@ -14,7 +14,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from aeorsync import __version__
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.replication.failure_detector import Presence
-from aeorsync.node.api.attention import node_entries
+from aeorsync.node.api.attention import cluster_entries, node_entries
 from aeorsync.node.api.state.counters import SIZES_CACHE_S, Counters
 from aeorsync.node.cluster.acknowledgements.guarantees import PeerLag
 from aeorsync.node.cluster.peers.records import PeerState, SyncStatus
@@ -293,7 +293,7 @@ def test_the_attention_list_and_the_safety_of_files_are_metrics_without_paths(
     assert [value(samples, "safety_state", state=one) for one in ("single", "safe")] == [1, 0]
     ids = ("files-damaged", "old-key:2", "policy-zones:123456789012", "policy-zones:abcdef")
     entries = [AttentionItem(id=one, kind="some", text="About /tax.pdf.") for one in ids]
-    monkeypatch.setattr(node_entries, "list_own_entries", AsyncMock(return_value=entries))
+    monkeypatch.setattr(cluster_entries, "list_own_entries", AsyncMock(return_value=entries))
     samples = scrape(call)
     assert value(samples, "attention_entries") == 4
     assert value(samples, "attention", kind="some", cause="files-damaged", node="7") == 1

@@ -14,8 +14,9 @@ def hurried(flags: Path) -> dict[str, str]:
     """Shorten the delays. A node's disk seems full while ``flags`` has a file of its name."""
     return patched(
         "from pathlib import Path",
-        "from aeorsync.node.api.attention import copy_entries, node_entries, notifier, troubles",
-        "notifier.POLL_S, troubles.HOLD_S, copy_entries.SETTLE_S = 0.1, 1.0, 5.0",
+        "from aeorsync.node.api.attention import cluster_entries, node_entries",
+        "from aeorsync.node.api.attention import notifier, troubles",
+        "notifier.POLL_S, troubles.HOLD_S, cluster_entries.SETTLE_S = 0.1, 1.0, 5.0",
         f"is_full = lambda data: Path({str(flags)!r}, f'{{data.name}}.full').exists()",
         "node_entries.disk_used_fraction = lambda data: 0.95 if is_full(data) else 0.5",
     )

@@ -16,7 +16,7 @@ from tests.support.processes.patches import patched
 from tests.support.seeded import seeded_bytes
 
 SETTLES_SOON = patched(
-    "from aeorsync.node.api.attention import copy_entries; copy_entries.SETTLE_S = 0.0",
+    "from aeorsync.node.api.attention import cluster_entries; cluster_entries.SETTLE_S = 0.0",
     "from aeorsync.node.cluster.safety import tally; tally.SETTLE_S = 0.0",
 )
 NO_BACKUP = " There is no backup."

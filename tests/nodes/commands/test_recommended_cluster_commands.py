@@ -152,8 +152,8 @@ def test_a_node_that_seems_lost_is_removed_and_comes_back_as_recommended(
 ) -> None:
     a, b = two
     a.environment |= patched(
-        "from aeorsync.node.api.attention import node_entries",
-        "node_entries.LONG_OFFLINE_MS = node_entries._MIN_OFFLINE_MS = -1",
+        "from aeorsync.node.api.attention import cluster_entries",
+        "cluster_entries.LONG_OFFLINE_MS = cluster_entries._MIN_OFFLINE_MS = -1",
     )
     a.kill()
     b.put("/only here")

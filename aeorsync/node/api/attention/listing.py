@@ -1,19 +1,18 @@
 """``GET /attention``: lists what needs the caller's attention. Nothing is stored.
 
-entries                              for whom
--------                              --------
-this node's (`node_entries`)         administrators
-those that its peers have reported   administrators
-suspensions (`suspension_entries`)   whoever can resume them, or waits for that
-missing items (`missing_entries`)    the same people
+entries about                       for whom
+-------------                       --------
+this node (`node_entries`)          administrators
+the cluster (`cluster_entries`)     administrators
+shares and keys (`access_entries`)  whoever can resume or restore them, or waits for that
 """
 
 from dataclasses import replace
 from typing import Final
 
 from aeorsync.core.auth.tokens import ROOT
-from aeorsync.node.api.attention import node_entries
-from aeorsync.node.api.attention.grant_entries import (
+from aeorsync.node.api.attention import cluster_entries
+from aeorsync.node.api.attention.access_entries import (
     GrantEntries,
     RecentGrantEntries,
     read_grant_entries,
@@ -50,7 +49,7 @@ async def list_for_report(call: Call) -> list[AttentionItem]:
 async def list_for_root(node: Node) -> list[AttentionItem]:
     """Return all entries that a root key would see, however many there are."""
     grants = await node.feature_state(RecentGrantEntries).entries(node, Caller(ROOT))
-    entries = await node_entries.list_for_administrator(node)
+    entries = await cluster_entries.list_for_administrator(node)
     return [*entries, *grants.listed_at(node.wall.now_ms())]
 
 
@@ -63,7 +62,7 @@ async def _complete_list(node: Node, caller: Caller, grants: GrantEntries) -> li
     """Return the grants' entries after those for an administrator, cut to the maximum length."""
     entries = grants.listed_at(node.wall.now_ms())
     if caller.is_root:
-        entries = [*await node_entries.list_for_administrator(node), *entries]
+        entries = [*await cluster_entries.list_for_administrator(node), *entries]
     if len(entries) <= _MAX_ENTRIES:
         return entries
     shown = entries[: _MAX_ENTRIES - 1]

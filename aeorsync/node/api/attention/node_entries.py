@@ -1,119 +1,72 @@
-"""The entries of the attention list that are for administrators, most urgent first.
+"""The entries of the attention list about this node itself, most urgent first.
 
-id                     listed while                                           sent to peers
-key-exposed            see `exposure_entries`                                 no
-packs-lost             the node lacks packs that it was started without       yes
-database-damaged       a check since the node started met a damaged record    yes
-files-damaged          a current file needs a chunk that was found damaged    yes
-ordinary-files-damaged see `clone_entries`                                    yes
-quorum-lost            writes are rejected for lack of other nodes            yes
-disk-full              the data folder's disk is over 90% full, or read-only  yes
-backup-…               see `api.state.backups`                                yes
-certificate-expiring   the renewal fails, and under 14 days are left          yes
-notify-…               see `notification_entries`                             yes
-copies-…               see `copy_entries`                                     no
-shut-out and others    see `outage_entries`                                   yes
-rejected-…             see `replication_entries`                              no
-node-lost:ID           an offline, unpaused peer has not synced for a day     no
-old-key:ID             a member has not confirmed the new signing key         no
-policy-…               see `policy_entries`                                   no
+id                      listed while
+packs-lost              the node lacks packs that it was started without
+database-damaged        a check since the node started met a damaged record
+files-damaged           a current file needs a chunk that was found damaged
+ordinary-files-damaged  the disk has damaged blocks that an ordinary file shared with the node
+quorum-lost             writes are rejected for lack of other nodes
+disk-full               the data folder's disk is over 90% full, or read-only
+backup-…                see `api.state.backups`
+certificate-expiring    the renewal fails, and under 14 days are left
+notify-…                notifications do not reach the owner
+shut-out                the cluster rejects this node, which therefore accepts no changes
+disk-failing            writes are refused, because the disk did not store earlier ones
+long-absence            the node does not sync, because it may have missed deletions
+versions-fill-disk      uploads are refused to keep the last good versions of files
+bucket-shared           another copy of the database uses the bucket, so nothing is removed there
+policy-unreadable       a folder's policy cannot be read, so the node may not be following it
+port-mapping            port mapping is on, but the router forwards no port
+peer-discovery          the lookup of ``--peers-srv`` fails
+search-stopped          the indexer does not run
 
-Every report of an administrator's device asks for these entries, so each check must be cheap.
+They are for administrators, and are sent to the other nodes. Every report of an administrator's
+device asks for them, so each check must be cheap and write nothing.
 
 An entry's command with ``-D`` must run on the server, and is quoted for the server's shell. Any
 other command can run on any computer, and has POSIX quoting.
 """
 
-from dataclasses import dataclass, field
+import threading
+from dataclasses import dataclass
 from typing import Final
 
-from msgspec.structs import replace
-
 from aeorsync.core.plurals import format_count
-from aeorsync.core.replication.failure_detector import Presence
-from aeorsync.core.times import DAY_MS, HOUR_MS
-from aeorsync.node.api.attention.clone_entries import find_clone_entry
-from aeorsync.node.api.attention.copy_entries import list_copy_entries
-from aeorsync.node.api.attention.exposure_entries import list_exposure_entries
-from aeorsync.node.api.attention.notification_entries import NotificationHealth
-from aeorsync.node.api.attention.outage_entries import list_outage_entries
-from aeorsync.node.api.attention.policy_entries import list_policy_entries
-from aeorsync.node.api.attention.quorum_entries import find_quorum_entry
-from aeorsync.node.api.attention.replication_entries import list_replication_entries
-from aeorsync.node.api.cluster.peers import describe_peers
+from aeorsync.core.times import DAY_MS
+from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.node.api.state.damaged_files import DamagedFiles
 from aeorsync.node.api.state.data_disk import describe_full_disk, disk_used_fraction
 from aeorsync.node.api.state.node import Node
-from aeorsync.node.cluster.peers.records import PeerState
+from aeorsync.node.cluster.members.absence import describe_pending
+from aeorsync.node.storage.maintenance.eviction import describe_blocked_uploads
+from aeorsync.node.storage.maintenance.scrub import find_files_with_chunks
+from aeorsync.node.storage.store.embedded import EmbeddedStore
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import command_line
-from aeorsync.wire.attention import LONG_OFFLINE_MS, AttentionItem, explain_old_key
+from aeorsync.wire.attention import AttentionItem
 
+NOTIFICATION_KIND: Final = "notification"
 _CERTIFICATE_WARNING_MS: Final = 14 * DAY_MS
-_MIN_OFFLINE_MS: Final = HOUR_MS
-"""After a power failure, a peer may merely be starting later than this node."""
 _MAX_NAMED_FILES: Final = 5
-_MAX_ENTRIES_PER_PEER: Final = 5
-
-
-@dataclass(slots=True)
-class PeerEntries:
-    """Each peer's entries from the exchange of device reports; 0.5.0 sends them only there."""
-
-    by_node_id: dict[int, list[AttentionItem]] = field(default_factory=dict)
-
-
-async def list_for_administrator(node: Node) -> list[AttentionItem]:
-    """Return all entries in the table, and those that connected peers have sent."""
-    return [
-        *list_exposure_entries(node),
-        *await list_own_entries(node),
-        *await list_copy_entries(node),
-        *await _entries_of_peers(node),
-        *await list_replication_entries(node),
-        *await _lost_nodes(node),
-        *_nodes_with_old_key(node),
-        *await list_policy_entries(node),
-    ]
+_MIN_WALK_INTERVAL: Final = 20
+"""After a commit, the tree is walked again once this multiple of the last walk's time is over."""
 
 
 async def list_own_entries(node: Node) -> list[AttentionItem]:
-    """Return the entries about this node itself."""
+    """Return the entries in the table."""
     damage, ordinary, disk, backup = await blocking.run(_check_storage, node)
-    quorum = await find_quorum_entry(node)
+    quorum = await _lost_quorum(node)
     notification = node.feature_state(NotificationHealth).find_entry()
     damage = _lost_packs(node) or damage
     entries = damage, ordinary, quorum, disk, backup, _expiring_certificate(node), notification
-    return [*filter(None, entries), *await list_outage_entries(node)]
+    return [*filter(None, entries), *await _outages(node)]
 
 
 def _check_storage(node: Node) -> tuple[AttentionItem | None, ...]:
     """Return the entries about damage, the disk and the backup. Blocking."""
     damage = None if node.repository.placement.has_lost_packs else _damaged_data(node)
     backup = node.backups.find_trouble() if node.backups else None
-    return damage, find_clone_entry(node), _full_disk(node), backup
-
-
-async def _entries_of_peers(node: Node) -> list[AttentionItem]:
-    """Return the other nodes' entries. A silent node cannot say that its trouble has ended."""
-    reported = node.member.reports.current()
-    received = node.feature_state(PeerEntries).by_node_id
-    connected = (peer.node_id for peer in node.member.peers() if peer.state == "active")
-    entries = {node_id: tuple(received.get(node_id, ())) for node_id in connected}
-    entries.update((node_id, report.attention) for node_id, report in reported.items())
-    del entries[node.member.node_id]
-    if not any(entries.values()):
-        return []
-    names = await blocking.run(node.member.node_names)
-    return [
-        replace(
-            entry,
-            id=f"{entry.id}:{node_id}",
-            text=f"On the node {names.get(node_id, node_id)}: {entry.text}",
-        )
-        for node_id, some in sorted(entries.items())
-        for entry in some[:_MAX_ENTRIES_PER_PEER]
-    ]
+    return damage, _damaged_ordinary_files(node), _full_disk(node), backup
 
 
 def _lost_packs(node: Node) -> AttentionItem | None:
@@ -135,15 +88,80 @@ def _damaged_data(node: Node) -> AttentionItem | None:
         return AttentionItem(id="database-damaged", kind="damage", text=text, command=command)
     if not paths:
         return None
-    names = ", ".join(paths[:_MAX_NAMED_FILES])
-    if len(paths) > _MAX_NAMED_FILES:
-        names += " and others"
+    names = _name_files(paths)
     text = (
         f"The node has damaged data in {names}. Check its disk, and start any node that is off, "
         "since it may have a good copy. Otherwise upload one from a device or a backup, or delete "
         "the file on all nodes."
     )
     return AttentionItem(id="files-damaged", kind="damage", text=text)
+
+
+def _name_files(paths: list[str]) -> str:
+    names = ", ".join(paths[:_MAX_NAMED_FILES])
+    return f"{names} and others" if len(paths) > _MAX_NAMED_FILES else names
+
+
+class DamagedOrdinaryFiles:
+    """Finds the files with damaged blocks by a walk of the tree. Blocking and thread-safe.
+
+    It remembers the last walk. A node without such damage never walks.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._chunks: frozenset[bytes] = frozenset()
+        self._seq = 0
+        self._next_walk_s = 0.0
+        self._paths: list[str] = []
+
+    def list_paths(self, node: Node, chunks: frozenset[bytes]) -> list[str]:
+        """Return the files with these chunks. During another walk, return the previous result."""
+        if self._lock.acquire(blocking=False):
+            try:
+                self._walk_if_due(node, chunks)
+            except CorruptError, UnavailableError, OSError:
+                pass  # keep what is known
+            finally:
+                self._lock.release()
+        return self._paths
+
+    def _walk_if_due(self, node: Node, chunks: frozenset[bytes]) -> None:
+        seq, began_s = node.repository.head.seq, node.wall.monotonic()
+        if chunks == self._chunks and (seq == self._seq or began_s < self._next_walk_s):
+            return
+        self._paths = sorted(find_files_with_chunks(node.repository, chunks))
+        self._chunks, self._seq = chunks, seq
+        walk_s = node.wall.monotonic() - began_s
+        self._next_walk_s = began_s + max(_MIN_WALK_INTERVAL * walk_s, 1)
+
+
+def _damaged_ordinary_files(node: Node) -> AttentionItem | None:
+    store = node.repository.store
+    chunks = store.clones.damage.list_reported() if isinstance(store, EmbeddedStore) else None
+    paths = node.feature_state(DamagedOrdinaryFiles).list_paths(node, chunks) if chunks else []
+    if not paths:
+        return None
+    names = _name_files(paths)
+    text = (
+        f"The disk has damaged the ordinary file of {names} in the server's synced folder. Check "
+        "the disk. Do not edit such a file, but replace it. If the node has a good copy, run this "
+        "command on the server, in the file's directory:"
+    )
+    command = command_line("get", paths[0], "--force")
+    return AttentionItem(id="ordinary-files-damaged", kind="damage", text=text, command=command)
+
+
+async def _lost_quorum(node: Node) -> AttentionItem | None:
+    if not await node.member.guarantees.is_quorum_lost():
+        return None
+    text = (
+        "Writes that must reach other nodes are rejected, because too few nodes can confirm them. "
+        "Stored files are unchanged. Start the missing nodes, or lower the consistency level. To "
+        "see the nodes:"
+    )
+    command = command_line("cluster", "status")
+    return AttentionItem(id="quorum-lost", kind="node", text=text, command=command)
 
 
 def _full_disk(node: Node) -> AttentionItem | None:
@@ -177,43 +195,101 @@ def _expiring_certificate(node: Node) -> AttentionItem | None:
     return AttentionItem(id="certificate-expiring", kind="certificate", text=text)
 
 
-async def _lost_nodes(node: Node) -> list[AttentionItem]:
-    now_ms = node.wall.now_ms()
-    lost = [peer for peer in node.member.peers() if _seems_lost(peer, now_ms)]
-    if not lost:
-        return []
-    member_ids = await node.member.roster.current_ids()
-    entries = []
-    for peer in await describe_peers(node, lost):
-        command_group = "cluster" if peer.node_id in member_ids else "peers"
-        text = (
-            f"The node {peer.display_name} is offline, and has not synced for over a day. Start "
-            "it, or check its network. If it is lost for good, remove it:"
+@dataclass(slots=True)
+class NotificationHealth:
+    """The state of this node's `api.attention.notifier`. Used on the event loop."""
+
+    failure: str | None = None  # why the last message was not sent
+    is_url_unreadable: bool = False
+
+    def find_entry(self) -> AttentionItem | None:
+        """Return the entry in the attention list, if there is one."""
+        if self.is_url_unreadable:
+            return AttentionItem(
+                id="notify-unreadable",
+                kind=NOTIFICATION_KIND,
+                text="No notifications are sent, because their URL is damaged or was stored with "
+                "another signing key. With a root key, turn them off or set the URL again:",
+                command=command_line("notify", "-"),
+            )
+        if self.failure is None:
+            return None
+        return AttentionItem(
+            id="notify-failed",
+            kind=NOTIFICATION_KIND,
+            text=f"A notification could not be sent: {self.failure}. The node keeps trying. Check "
+            "the service and the node's network. Then test it with a root key:",
+            command=command_line("notify", "--test"),
         )
-        command = command_line(command_group, "remove", str(peer.node_id))
-        entries.append(
-            AttentionItem(id=f"node-lost:{peer.node_id}", kind="node", text=text, command=command)
-        )
-    return entries
 
 
-def _seems_lost(peer: PeerState, now_ms: int) -> bool:
-    if not peer.enabled or peer.presence is not Presence.FAILED:
-        return False
-    if now_ms - peer.since < _MIN_OFFLINE_MS:
-        return False
-    # Unlike ``since``, the time of the last sync survives a restart of this node.
-    unsynced_since_ms = min(peer.since, peer.behind_since or now_ms)
-    return now_ms - unsynced_since_ms > LONG_OFFLINE_MS
-
-
-def _nodes_with_old_key(node: Node) -> list[AttentionItem]:
-    if node.rotations is None:
-        return []
-    unconfirmed = zip(
-        node.rotations.unconfirmed_ids(), node.rotations.unconfirmed_names(), strict=True
+async def _outages(node: Node) -> list[AttentionItem]:
+    """Return the entries about work that this node has stopped."""
+    absence = node.member.absence.pending_check()
+    blocked = await blocking.run(describe_blocked_uploads, node.repository, node.wall.now_ms())
+    causes = (
+        ("shut-out", "node", node.member.rejection.reason),
+        ("disk-failing", "disk", _describe_failing_disk(node)),
+        ("long-absence", "node", None if absence is None else describe_pending(absence)),
+        ("versions-fill-disk", "disk", blocked),
+        ("bucket-shared", "disk", node.repository.store.copy_warning),
+        ("policy-unreadable", "policy", _describe_unreadable_policies(node)),
+        ("port-mapping", "network", _describe_port_mapping(node)),
+        ("peer-discovery", "network", _describe_peer_discovery(node)),
+        ("search-stopped", "search", _describe_search(node)),
     )
     return [
-        AttentionItem(id=f"old-key:{node_id}", kind="node", text=explain_old_key(name))
-        for node_id, name in unconfirmed
+        AttentionItem(id=entry_id, kind=kind, text=text[0].upper() + text[1:])
+        for entry_id, kind, text in causes
+        if text
     ]
+
+
+def _describe_failing_disk(node: Node) -> str | None:
+    if not node.repository.store.is_rejecting_writes:
+        return None
+    return (
+        "The node's disk failed to store data, so the node refuses changes. Check the disk, and "
+        "then restart the node."
+    )
+
+
+def _describe_unreadable_policies(node: Node) -> str | None:
+    count = len(node.repository.policies.unreadable)
+    if not count:
+        return None
+    return (
+        f"The node cannot read the policy of {format_count(count, 'folder')}, and may not be "
+        "following it. Check its disk. Then set the policy again on another node, or remove it "
+        "and set it again."
+    )
+
+
+def _describe_port_mapping(node: Node) -> str | None:
+    if node.port_mapper is None:
+        return None
+    status = node.port_mapper.status
+    if not status.enabled or status.reason is None:
+        return None
+    sentences = (
+        "Port mapping is on, but devices that are away may not reach the node.",
+        status.reason,
+        status.advice,
+    )
+    return " ".join(filter(None, sentences))
+
+
+def _describe_peer_discovery(node: Node) -> str | None:
+    state = None if node.srv_peers is None else node.srv_peers.state
+    if state is None or state.error is None:
+        return None
+    return (
+        f"The node finds no new peers, because the lookup of {state.name} fails: {state.error}. "
+        "Check that DNS record, or start the node without --peers-srv."
+    )
+
+
+def _describe_search(node: Node) -> str | None:
+    if node.search is None or node.search.problem is None:
+        return None
+    return f"Search is unavailable: {node.search.problem}. The node's log may say more."

@@ -3,7 +3,7 @@
 from typing import Final
 
 from aeorsync.errors import BadRequestError, ConflictError
-from aeorsync.node.api.attention.notification_entries import NotificationHealth
+from aeorsync.node.api.attention.node_entries import NotificationHealth
 from aeorsync.node.api.attention.notifier import choose_sender
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.state.node import Node

@@ -13,8 +13,8 @@ from typing import Final
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.errors import BadRequestError, UnavailableError
 from aeorsync.node.api.attention import troubles
-from aeorsync.node.api.attention.node_entries import list_for_administrator
-from aeorsync.node.api.attention.notification_entries import NOTIFICATION_KIND, NotificationHealth
+from aeorsync.node.api.attention.cluster_entries import list_for_administrator
+from aeorsync.node.api.attention.node_entries import NOTIFICATION_KIND, NotificationHealth
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.storage.records.notifications import NotificationRecords, Target, Trouble
 from aeorsync.remote.notifications import send_notification
