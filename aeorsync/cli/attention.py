@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 
 from rich.text import Text
 
-from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.suggested_commands import attention_command
+from aeorsync.config.requests import send_request
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.errors import DeniedError, NotFoundError

@@ -25,9 +25,9 @@ from typing import Any, Final
 
 import typer
 
-from aeorsync.cli.loading import loading_modules
 from aeorsync.cli.output.help_text import Command, Group
 from aeorsync.config.values import CommandError, Exit
+from aeorsync.runtime.loading import loading_modules
 
 _TARGET_OPTIONS: Final = {"--folder", "--held", "--path", "--person", "--pick", "--with-key"}
 """Options that name what a command changes. Dropping a value would leave work undone."""

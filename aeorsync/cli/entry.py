@@ -4,7 +4,7 @@ import faulthandler
 import gc
 import sys
 
-from aeorsync.cli.loading import loading_modules
+from aeorsync.runtime.loading import loading_modules
 from aeorsync.system import processes, terminal
 
 

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final, TypedDict
 from rich.text import Text
 
 from aeorsync.cli.admin.key_names import list_visible_keys
-from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.text import format_time
+from aeorsync.config.requests import send_request
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.times import DAY_MS

@@ -18,16 +18,16 @@ from typing import TYPE_CHECKING, Annotated, Final
 from aeorsync.cli.amounts import parse_moment
 from aeorsync.cli.commands import UsageError, option
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
-from aeorsync.cli.loading import loading_modules
-from aeorsync.cli.node_requests import error_text, to_command_error
 from aeorsync.cli.path_syntax import is_local_spelling, is_url
 from aeorsync.cli.private.name_guard import require_no_private_names
 from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config import values
+from aeorsync.config.requests import error_text, to_command_error
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError, StartupError
+from aeorsync.runtime.loading import loading_modules
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:

@@ -11,12 +11,12 @@ has ``--url``                                the one at exactly that address
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from aeorsync.cli.loading import loading_modules
-from aeorsync.cli.node_requests import to_command_error
 from aeorsync.cli.printing import print_escaped_warning
 from aeorsync.config import hints
+from aeorsync.config.requests import to_command_error
 from aeorsync.config.target import TargetNode, is_own_server
 from aeorsync.errors import AeorError, StartupError
+from aeorsync.runtime.loading import loading_modules
 
 if TYPE_CHECKING:
     from aeorsync.remote.connection import Connection

@@ -7,15 +7,13 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from aeorsync.cli.node_requests import (
-    REQUEST_TIMEOUT_S,
     JsonOption,
-    JsonResponse,
     KeyOption,
     ProfileOption,
     UrlOption,
     print_response,
-    send_request,
 )
+from aeorsync.config.requests import REQUEST_TIMEOUT_S, JsonResponse, send_request
 from aeorsync.config.target import TargetNode, resolve_target
 
 if TYPE_CHECKING:

@@ -20,13 +20,14 @@ from aeorsync.cli.cluster.safety import fetch_safety, node_names, render_answer,
 from aeorsync.cli.commands import Commands, flag
 from aeorsync.cli.expiries import Expiry, list_expiring, render_expiring
 from aeorsync.cli.living_node import at_living_node
-from aeorsync.cli.node_requests import escape_json, send_request
+from aeorsync.cli.node_requests import escape_json
 from aeorsync.cli.output.tables import connection_notes, peers_table
 from aeorsync.cli.output.text import format_size, format_time, print_lines
 from aeorsync.cli.printing import print_text
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.folders import SyncFolder, find_config_file, load_if_exists
+from aeorsync.config.requests import send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.plurals import format_count

@@ -10,7 +10,7 @@ from pathlib import Path
 import typer
 
 from aeorsync.cli import main
-from aeorsync.cli.loading import loading_modules
+from aeorsync.runtime.loading import loading_modules
 from tests.support.loopback.ports import REFUSING_URL
 from tests.support.nodes.processes import NodeProcess
 

@@ -19,10 +19,10 @@ from aeorsync.cli.admin.public_address import (
     request_certificate,
 )
 from aeorsync.cli.commands import Commands, Switch, UsageError, argument, flag, option
-from aeorsync.cli.node_requests import REQUEST_TIMEOUT_S, JsonResponse
 from aeorsync.cli.output.text import aligned_lines, printable_text
 from aeorsync.cli.printing import print_escaped_warning, print_warning
 from aeorsync.cli.server_options import RequestOptions
+from aeorsync.config.requests import REQUEST_TIMEOUT_S, JsonResponse
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import parse_added_address

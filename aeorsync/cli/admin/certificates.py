@@ -11,16 +11,11 @@ from aeorsync.cli.admin.node_names import MEMBERS_ROUTE, MemberArgument, find_no
 from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.living_node import at_living_node, find_living_node
-from aeorsync.cli.node_requests import (
-    JsonOption,
-    JsonResponse,
-    UrlOption,
-    send_request,
-    to_command_error,
-)
+from aeorsync.cli.node_requests import JsonOption, UrlOption
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import aligned_lines, format_time, print_json
 from aeorsync.cli.server_options import RequestOptions, ServerOptions
+from aeorsync.config.requests import JsonResponse, send_request, to_command_error
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import AeorError, StartupError
 

@@ -7,10 +7,11 @@ import typer
 
 from aeorsync.cli.commands import Commands, argument, flag
 from aeorsync.cli.living_node import find_living_node
-from aeorsync.cli.node_requests import JsonOption, KeyOption, ProfileOption, send_request
+from aeorsync.cli.node_requests import JsonOption, KeyOption, ProfileOption
 from aeorsync.cli.output.text import format_time, print_json
 from aeorsync.cli.printing import print_text
 from aeorsync.cli.server_options import ServerOptions
+from aeorsync.config.requests import send_request
 from aeorsync.config.settings import DEFAULT_URL, Exit, has_display
 from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import is_loopback_url

@@ -4,9 +4,9 @@ import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.printing import print_warning
 from aeorsync.cli.suggested_commands import node_command
+from aeorsync.config.requests import send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.runtime.clock import SystemClock

@@ -7,7 +7,7 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.cli.commands import UsageError
-from aeorsync.cli.node_requests import JsonResponse, error_text
+from aeorsync.config.requests import JsonResponse, error_text
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory

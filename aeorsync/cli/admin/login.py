@@ -14,7 +14,7 @@ from aeorsync.cli.commands import Commands, argument, flag, option
 from aeorsync.cli.devices.setup_marker import remove_setup_marker
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
-from aeorsync.cli.node_requests import JsonOption, ProfileOption, error_text, send_request
+from aeorsync.cli.node_requests import JsonOption, ProfileOption
 from aeorsync.cli.output.text import make_table, print_json, print_lines
 from aeorsync.cli.path_syntax import expand_home
 from aeorsync.cli.people.password import offer_password, sign_in
@@ -22,6 +22,7 @@ from aeorsync.cli.printing import print_text, print_warning
 from aeorsync.cli.server_options import shell_server_options
 from aeorsync.config import values
 from aeorsync.config.profiles import Profile, check_name
+from aeorsync.config.requests import error_text, send_request
 from aeorsync.config.settings import (
     DEFAULT_PROFILE,
     DEFAULT_URL,

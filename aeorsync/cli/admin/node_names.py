@@ -6,7 +6,7 @@ import typer
 
 from aeorsync.cli.commands import argument
 from aeorsync.cli.files.completion import is_safe_completion, server_from_context
-from aeorsync.cli.node_requests import JsonResponse, send_request
+from aeorsync.config.requests import JsonResponse, send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.errors import AeorError

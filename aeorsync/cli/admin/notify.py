@@ -8,10 +8,10 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands, argument, flag
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.living_node import at_living_node
-from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.text import format_time
 from aeorsync.cli.secret_input import read_secret_line
 from aeorsync.cli.server_options import RequestOptions
+from aeorsync.config.requests import send_request
 from aeorsync.config.values import CommandError, Exit
 
 if TYPE_CHECKING:

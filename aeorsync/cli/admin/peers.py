@@ -16,12 +16,12 @@ from rich.text import Text
 from aeorsync.cli.admin.node_names import MEMBERS_ROUTE, complete_peer, find_node
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
-from aeorsync.cli.node_requests import JsonResponse, send_request
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles, peers_table
 from aeorsync.cli.printing import print_escaped_warning
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.hints import ADD_SERVER_ADVICE
+from aeorsync.config.requests import JsonResponse, send_request
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import expand_address

@@ -12,10 +12,11 @@ from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import Commands, UsageError, argument, option
 from aeorsync.cli.file_client import validate_path_argument
-from aeorsync.cli.node_requests import escape_json, send_request
+from aeorsync.cli.node_requests import escape_json
 from aeorsync.cli.output.text import format_time, make_table
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
+from aeorsync.config.requests import send_request
 from aeorsync.core.plurals import format_count
 
 if TYPE_CHECKING:

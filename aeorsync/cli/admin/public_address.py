@@ -7,11 +7,11 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.admin.port_mapping import render_paragraphs
-from aeorsync.cli.node_requests import JsonResponse
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import local_datetime
 from aeorsync.cli.printing import print_remark
 from aeorsync.cli.secret_input import read_secret_line
+from aeorsync.config.requests import JsonResponse
 from aeorsync.config.values import CommandError
 from aeorsync.errors import AeorError
 from aeorsync.runtime.redact import escape_unprintable

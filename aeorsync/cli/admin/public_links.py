@@ -18,7 +18,7 @@ from aeorsync.cli.amounts import parse_size
 from aeorsync.cli.commands import Commands, UsageError, flag, option
 from aeorsync.cli.file_client import hint_if_not_synced_yet
 from aeorsync.cli.files.completion import path_argument
-from aeorsync.cli.node_requests import JsonResponse, escape_json, send_request
+from aeorsync.cli.node_requests import escape_json
 from aeorsync.cli.output.tables import format_time_ago
 from aeorsync.cli.output.text import aligned_lines
 from aeorsync.cli.path_arguments import resolve_path
@@ -35,6 +35,7 @@ from aeorsync.cli.printing import print_escaped_warning
 from aeorsync.cli.private.opening import require_unencrypted_path
 from aeorsync.cli.secret_input import read_secret_line
 from aeorsync.cli.server_options import RequestOptions
+from aeorsync.config.requests import JsonResponse, send_request
 from aeorsync.core.plurals import format_count
 from aeorsync.runtime.redact import escape_unprintable
 

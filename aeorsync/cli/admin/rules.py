@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Annotated, Final
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import UsageError, option
 from aeorsync.cli.file_client import validate_path_argument
-from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.text import join_printable
 from aeorsync.cli.printing import print_text, print_warning
+from aeorsync.config.requests import send_request
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.auth.access import subtree_rules

@@ -2,9 +2,9 @@
 
 from contextlib import suppress
 
-from aeorsync.cli.node_requests import JsonResponse, send_request
 from aeorsync.cli.printing import print_warning
 from aeorsync.cli.suggested_commands import node_command
+from aeorsync.config.requests import JsonResponse, send_request
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 

@@ -7,7 +7,6 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_denied_paths
-from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import (
     aligned_lines,
@@ -18,6 +17,7 @@ from aeorsync.cli.output.text import (
 )
 from aeorsync.cli.printing import print_notice
 from aeorsync.cli.suggested_commands import node_command
+from aeorsync.config.requests import send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.equivalent_paths import to_nfc_path

@@ -16,11 +16,11 @@ from urllib.parse import urlsplit
 import msgspec
 
 from aeorsync.cli.commands import UsageError
-from aeorsync.cli.node_requests import to_command_error
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.config import values
 from aeorsync.config.hints import is_connection_failure
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
+from aeorsync.config.requests import to_command_error
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import expected_fingerprint
 from aeorsync.config.values import CommandError

@@ -8,10 +8,10 @@ result, the command passes the reply to `warn_of_unconfirmed_nodes`.
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, cast
 
-from aeorsync.cli.node_requests import JsonResponse, send_request
 from aeorsync.cli.output.tables import peer_name
 from aeorsync.cli.output.text import join_printable
 from aeorsync.cli.printing import print_warning
+from aeorsync.config.requests import JsonResponse, send_request
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.plurals import format_count

@@ -23,12 +23,13 @@ from aeorsync.cli.admin.unconfirmed_nodes import merge_reports, warn_of_unconfir
 from aeorsync.cli.admin.unmatched_paths import advise_denying_folders
 from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
 from aeorsync.cli.devices.revocation import describe_ending
-from aeorsync.cli.node_requests import JsonResponse, escape_json, send_request
+from aeorsync.cli.node_requests import escape_json
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import make_table, print_lines, printable_text
 from aeorsync.cli.people.requests import send_person_request
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
+from aeorsync.config.requests import JsonResponse, send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.runtime.redact import escape_unprintable

@@ -21,7 +21,7 @@ from aeorsync.cli.cluster.overview import describe_leaving
 from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.living_node import at_living_node
-from aeorsync.cli.node_requests import JsonResponse, escape_json, print_response, send_request
+from aeorsync.cli.node_requests import escape_json, print_response
 from aeorsync.cli.output.confirm import YesOption, ask_yes_no, confirm
 from aeorsync.cli.output.text import make_console, printable_text
 from aeorsync.cli.printing import print_warning
@@ -29,6 +29,7 @@ from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config import values
 from aeorsync.config.hints import ADD_SERVER_ADVICE
+from aeorsync.config.requests import JsonResponse, send_request
 from aeorsync.config.settings import Exit, Profiles, TargetNode, resolve_target
 from aeorsync.config.target import FINGERPRINT_VARIABLE, expected_fingerprint, join_key
 from aeorsync.config.values import CommandError

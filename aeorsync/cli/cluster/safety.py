@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Final
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.tables import format_duration, name_cell
 from aeorsync.cli.output.text import format_size, make_table
 from aeorsync.cli.printing import print_escaped_warning
 from aeorsync.cli.suggested_commands import node_command
+from aeorsync.config.requests import send_request
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.plurals import format_count, join_first

@@ -32,12 +32,12 @@ from aeorsync.cli.cluster.overview import (
 )
 from aeorsync.cli.conflicts.operations import describe_conflict, format_version_line
 from aeorsync.cli.files.events import event_lines
-from aeorsync.cli.node_requests import JsonResponse, error_text, send_request
 from aeorsync.cli.output.tables import describe_peer_settings, name_cell
 from aeorsync.client import AsyncClient
 from aeorsync.client.call import Backoff
 from aeorsync.client.calls.events import CONNECTED, DISCONNECTED
 from aeorsync.client.model import Conflict, Event
+from aeorsync.config.requests import JsonResponse, error_text, send_request
 from aeorsync.config.roaming import roaming_for
 from aeorsync.config.settings import TargetNode, has_display
 from aeorsync.core.plurals import format_count

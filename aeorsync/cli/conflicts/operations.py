@@ -13,7 +13,6 @@ from aeorsync.cli.commands import UsageError
 from aeorsync.cli.conflicts.local_paths import version_in_local_file
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.diff_output import MAX_DIFF_BYTES, print_diff
-from aeorsync.cli.node_requests import error_text
 from aeorsync.cli.output.text import (
     aligned_lines,
     author_name,
@@ -37,6 +36,7 @@ from aeorsync.client.model import (
     to_json,
 )
 from aeorsync.client.private.roots import PrivateRootFinder
+from aeorsync.config.requests import error_text
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.globs import Glob

@@ -9,9 +9,10 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, Switch, UsageError, argument, flag, option
-from aeorsync.cli.node_requests import JsonOption, error_text
+from aeorsync.cli.node_requests import JsonOption
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.printing import print_text
+from aeorsync.config.requests import error_text
 from aeorsync.config.settings import has_display
 from aeorsync.config.values import CommandError
 from aeorsync.device.desktop import entries, instance

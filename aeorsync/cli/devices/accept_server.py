@@ -27,10 +27,10 @@ from aeorsync.cli.devices.local_node import running_node
 from aeorsync.cli.devices.redeemed_code import is_redeemed, redeeming
 from aeorsync.cli.devices.server_login import sign_in_on_server
 from aeorsync.cli.devices.service import find_managers, node_service
-from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.text import format_size, make_console, print_json, printable_text
 from aeorsync.cli.printing import print_notice, print_text, print_warning
 from aeorsync.cli.suggested_commands import node_command
+from aeorsync.config.requests import send_request
 from aeorsync.config.settings import Exit, Settings, TargetNode, load, resolve_target
 from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory

@@ -11,11 +11,11 @@ from aeorsync.cli.admin.key_names import ambiguous_name_error, is_id_prefix, lis
 from aeorsync.cli.commands import Commands, argument, flag, option
 from aeorsync.cli.devices.revocation import format_access, has_left_access, revoke_device
 from aeorsync.cli.file_client import parse_server_path
-from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import format_time_ago
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
+from aeorsync.config.requests import send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 

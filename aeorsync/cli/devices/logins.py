@@ -10,13 +10,13 @@ from msgspec.structs import replace
 
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.devices.redeemed_code import forget_code_of_other_key
-from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.confirm import confirm_at_terminal
 from aeorsync.cli.people.requests import fetch_person
 from aeorsync.cli.printing import print_escaped_warning
 from aeorsync.config import settings_file
 from aeorsync.config.folders import SyncFolder, find_config_file, load_if_exists
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
+from aeorsync.config.requests import send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import is_learned_address
 from aeorsync.config.values import CommandError

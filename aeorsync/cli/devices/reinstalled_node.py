@@ -10,9 +10,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.config.folders import SyncFolder
+from aeorsync.config.requests import send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.device.folder.ledger import pause

@@ -6,9 +6,9 @@ from urllib.parse import urlencode
 
 from aeorsync.cli.admin.key_names import warn_of_numbered_keys
 from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
-from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.text import join_printable, print_json, print_lines, printable_text
 from aeorsync.cli.printing import print_warning
+from aeorsync.config.requests import send_request
 from aeorsync.config.settings import TargetNode
 from aeorsync.core.paths import TreePath, are_nested, parse
 from aeorsync.core.plurals import format_count

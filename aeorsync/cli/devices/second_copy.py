@@ -10,10 +10,10 @@ from aeorsync.cli.devices import needed_space
 from aeorsync.cli.devices.needed_space import SizedFile, total_size, without_cloned
 from aeorsync.cli.devices.nesting import folders_on
 from aeorsync.cli.file_client import ServerPath, run_with_client
-from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import format_size, make_console
 from aeorsync.cli.printing import print_notice
+from aeorsync.config.requests import send_request
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import ROOT, TreePath

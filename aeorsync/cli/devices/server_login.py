@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from aeorsync.cli.devices.joined_node import find_joined_node
-from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
+from aeorsync.config.requests import send_request
 from aeorsync.config.settings import Exit, TargetNode, resolve_target
 from aeorsync.config.target import is_selected_by_variable, is_unconfigured, stored_key
 from aeorsync.config.values import CommandError

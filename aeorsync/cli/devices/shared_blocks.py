@@ -7,9 +7,9 @@ from typing import Final
 import msgspec
 from rich.text import Text
 
-from aeorsync.cli.node_requests import to_command_error
 from aeorsync.cli.output.text import format_size, printable_text
 from aeorsync.config.folders import SyncFolder
+from aeorsync.config.requests import to_command_error
 from aeorsync.config.settings import TargetNode
 from aeorsync.device.folder.ledger.registry import FolderRecord
 from aeorsync.device.folder.lending.measure import Sharing, measure

@@ -11,12 +11,12 @@ from typing import Final
 import typer
 
 from aeorsync.cli.commands import argument
-from aeorsync.cli.loading import loading_modules
 from aeorsync.cli.private.name_guard import require_no_private_names
 from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.settings import TargetNode
 from aeorsync.core.paths import parse
 from aeorsync.errors import AeorError
+from aeorsync.runtime.loading import loading_modules
 
 _COMPLETION_TIMEOUT_S: Final = 3.0
 _MAX_SHOWN: Final = 200

@@ -10,7 +10,6 @@ from aeorsync.cli.commands import Commands, UsageError, argument, flag
 from aeorsync.cli.file_client import ForkOption, ServerPath, explain_refusal, is_folder
 from aeorsync.cli.files.completion import path_argument
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
-from aeorsync.cli.node_requests import error_text
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import join_printable, print_json, print_lines
 from aeorsync.cli.partial_results import report_progress_on_error
@@ -18,6 +17,7 @@ from aeorsync.cli.path_arguments import resolve_path, resolve_paths, warn_if_loc
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.server_options import RequestOptions, ServerOptions
+from aeorsync.config.requests import error_text
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import join, name

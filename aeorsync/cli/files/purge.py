@@ -13,7 +13,7 @@ from aeorsync.cli.commands import Commands, UsageError, flag
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.completion import path_argument
 from aeorsync.cli.living_node import at_living_node
-from aeorsync.cli.node_requests import escape_json, send_request
+from aeorsync.cli.node_requests import escape_json
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import (
     aligned_lines,
@@ -27,6 +27,7 @@ from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private_client, run_on_paths
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import path_command
+from aeorsync.config.requests import send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import TreePath

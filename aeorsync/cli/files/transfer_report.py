@@ -19,9 +19,9 @@ from rich.progress import (
     TransferSpeedColumn,
 )
 
-from aeorsync.cli.node_requests import error_text
 from aeorsync.cli.output.text import format_size, make_console, print_json
 from aeorsync.cli.printing import print_remark, print_warning
+from aeorsync.config.requests import error_text
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.plurals import format_count

@@ -23,12 +23,12 @@ from aeorsync.cli.amounts import parse_size
 from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
 from aeorsync.cli.file_client import AtOption, SnapshotOption, parse_at_option
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
-from aeorsync.cli.loading import loading_modules
 from aeorsync.cli.node_requests import KeyOption, ProfileOption
 from aeorsync.cli.printing import print_escaped_warning
 from aeorsync.cli.sync_options import JsonEventsOption, MaxDeleteOption, PrivateOption, QuietOption
 from aeorsync.config.values import RawValue
 from aeorsync.core.dicts import without_keys
+from aeorsync.runtime.loading import loading_modules
 
 _OPEN_UMASK: Final = 0o022
 _SUBCOMMANDS: Final = ("status", "pin", "unpin", "release", "restore", "forget")

@@ -11,12 +11,12 @@ from rich.text import Text
 from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
 from aeorsync.cli.commands import Commands, UsageError, flag
 from aeorsync.cli.devices.revocation import describe_ending
-from aeorsync.cli.node_requests import error_text
 from aeorsync.cli.people.requests import fetch_person, send_person_request
 from aeorsync.cli.printing import print_escaped_warning, print_notice, print_text
 from aeorsync.cli.secret_input import read_secret_line
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.profiles import Profiles
+from aeorsync.config.requests import error_text
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import is_loopback_url

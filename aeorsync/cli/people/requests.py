@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from aeorsync.cli.node_requests import JsonResponse, send_request
+from aeorsync.config.requests import JsonResponse, send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.errors import AeorError, DeniedError

@@ -13,13 +13,13 @@ from rich.text import Text
 from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
 from aeorsync.cli.commands import UsageError, flag, option
 from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, run_with_client
-from aeorsync.cli.node_requests import JsonResponse
 from aeorsync.cli.output.text import aligned_lines, join_printable, local_datetime
 from aeorsync.cli.people.reach import render_access
 from aeorsync.cli.people.requests import OlderNodeError, send_person_request
 from aeorsync.cli.printing import print_text, print_warning
 from aeorsync.cli.private.opening import private_root_of
 from aeorsync.cli.server_options import RequestOptions
+from aeorsync.config.requests import JsonResponse
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.home import SHARED_NAME

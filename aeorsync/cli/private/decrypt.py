@@ -18,7 +18,6 @@ import msgspec
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.files.hashes import hash_open_file
 from aeorsync.cli.files.transfer_report import TransferReport
-from aeorsync.cli.node_requests import error_text, exit_code_of
 from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.client.calls.destinations import (
     Destination,
@@ -30,6 +29,7 @@ from aeorsync.client.calls.downloads import PartialDownload
 from aeorsync.client.model import Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.pieces import PieceSplitter
+from aeorsync.config.requests import error_text, exit_code_of
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.private import layout, seals

@@ -23,7 +23,6 @@ import typer
 
 from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
-from aeorsync.cli.loading import loading_modules
 from aeorsync.cli.node_requests import KeyOption, ProfileOption
 from aeorsync.cli.sync_options import JsonEventsOption, MaxDeleteOption, PrivateOption, QuietOption
 from aeorsync.config import folders as table
@@ -32,6 +31,7 @@ from aeorsync.config.values import RawValue, config_error, parse_consistency
 from aeorsync.core.suggestions import closest_name
 from aeorsync.device.folder.model.events import Side
 from aeorsync.runtime import presence
+from aeorsync.runtime.loading import loading_modules
 
 _STATUS: Final = "status"
 _FORGET: Final = "forget"

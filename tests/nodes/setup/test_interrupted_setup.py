@@ -30,7 +30,7 @@ OWN_DEVICE_QUESTION = "your own? [y/N]: "
 LOSE_THE_NETWORK = """
 from aeorsync.cli.admin import login
 from aeorsync.cli.devices import accept
-from aeorsync.cli.node_requests import to_command_error
+from aeorsync.config.requests import to_command_error
 from aeorsync.errors import UnavailableError
 
 def fail(node):
