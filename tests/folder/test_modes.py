@@ -88,7 +88,7 @@ def test_an_executable_that_is_recreated_during_upload_stays_executable(
 
     unpack()
     a.write("other", "sent all the same")
-    with patch("aeorsync.device.folder.upload.push.read_modes", between):
+    with patch("aeorsync.device.folder.upload.batch_reader.read_modes", between):
         a.sync()
     sync(a, b)
     assert modes(b) == {"other": 0o644, "tool": 0o750}
@@ -120,11 +120,13 @@ def test_a_new_directory_that_is_deleted_during_its_upload_returns_neither_empty
 
     is_file_read = threading.Event()
     unpack()
-    with patch.multiple(
-        "aeorsync.device.folder.upload.push",
-        read_modes=delete_once_read,
-        read_files=note_read,
-        MAX_CHANGES_PER_COMMIT=changes_per_commit,
+    with (
+        patch.multiple(
+            "aeorsync.device.folder.upload.batch_reader",
+            read_modes=delete_once_read,
+            read_files=note_read,
+        ),
+        patch("aeorsync.device.folder.upload.push.MAX_CHANGES_PER_COMMIT", changes_per_commit),
     ):
         a.sync()
     sync(b, a, b)

@@ -121,22 +121,31 @@ class SiblingMoves:
 
     def _prepare_moves(self, stack: ExitStack, attempted: Container[str]) -> _Findings:
         """Find the moves and the copies, and hand over the moves' synced states. Blocking."""
-        folder = self._folder
         opened = open_siblings(self._pair, stack)
-        siblings = [one for one in opened if isinstance(one, SyncedFolder)]
         has_new_files = any(map(_is_new_file, self._changes.values()))
         findings = _Findings()
         if has_new_files:
             findings.gone = [one for one in opened if isinstance(one, GoneFolder)]
             findings.unreadable = [one for one in opened if isinstance(one, UnreadableFolder)]
-        if not siblings:
-            return findings
-        departed = {}
-        if folder.may_send and any(map(between_folders.has_lost_entry, self._changes.values())):
-            departed = between_folders.find_departed(self._context, self._changes)
-        arrived = between_folders.find_arrived(folder, self._changes)
-        departed = {disk_id: path for disk_id, path in departed.items() if path not in attempted}
-        arrived = {disk_id: path for disk_id, path in arrived.items() if path not in attempted}
+        siblings = [one for one in opened if isinstance(one, SyncedFolder)]
+        if siblings:
+            self._search_siblings(siblings, attempted, findings, has_new_files=has_new_files)
+            findings.vanished += sibling_reports.find_possible_backups(findings.moves)
+            sibling_reports.refresh_receipts(self._folder, siblings)
+        return findings
+
+    def _search_siblings(
+        self,
+        siblings: list[SyncedFolder],
+        attempted: Container[str],
+        findings: _Findings,
+        *,
+        has_new_files: bool,
+    ) -> None:
+        """Search each sibling for the other halves of this folder's changes. Blocking."""
+        folder = self._folder
+        departed = _without_paths(self._find_departed(), attempted)
+        arrived = _without_paths(between_folders.find_arrived(folder, self._changes), attempted)
         for sibling in siblings:
             may_be_source = has_new_files and not sibling.is_pull_only
             try:
@@ -150,9 +159,14 @@ class SiblingMoves:
             except AeorError, OSError:  # trouble with a sibling must not stop this folder
                 if may_be_source:
                     _add_all_missing(sibling, findings)
-        findings.vanished += sibling_reports.find_possible_backups(findings.moves)
-        sibling_reports.refresh_receipts(folder, siblings)
-        return findings
+
+    def _find_departed(self) -> dict[DiskId, str]:
+        """Return the synced entries that this folder has lost, if it may move them. Blocking."""
+        if not self._folder.may_send:
+            return {}
+        if not any(map(between_folders.has_lost_entry, self._changes.values())):
+            return {}
+        return between_folders.find_departed(self._context, self._changes)
 
     def _search_for_departed(
         self, sibling: SyncedFolder, departed: dict[DiskId, str], findings: _Findings
@@ -271,6 +285,10 @@ class SiblingMoves:
             await handover.adopt_arrivals(context, self._folder.selection, reported)
             self._affected.update(paths)
         return not_yet_moved
+
+
+def _without_paths(paths: dict[DiskId, str], omitted: Container[str]) -> dict[DiskId, str]:
+    return {disk_id: path for disk_id, path in paths.items() if path not in omitted}
 
 
 def _add_all_missing(sibling: SyncedFolder, findings: _Findings) -> None:

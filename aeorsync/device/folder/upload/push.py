@@ -1,8 +1,6 @@
 """Uploads local changes and applies local deletions to the server.
 
-    read      reads small files and those that the scan left unread, and excludes key files
-    check     asks which chunks of a batch the server lacks
-    read      reads those chunks of the other files, deferring files changed since the scan
+    read      reads a batch's files, and the chunks that the server lacks (`batch_reader`)
     log       durably logs the changes about to be committed (`observe.interrupted`)
     commit    commits the whole batch at once, with the chunks of small files
     record    records the new synced state
@@ -12,7 +10,7 @@ chunks. While a batch is committed, the next ones are read and the previous resu
 Commits are ordered, so only one runs at a time. To keep a slow line busy, waiting batches send
 their chunks ahead and then share a commit. A path that the server rejects is removed from its
 batch and reported. Nothing is recorded as synced before the server has made it durable. An
-interrupted push can therefore be repeated, and `check` finds the chunks that already arrived.
+interrupted push can therefore be repeated, and the chunks that already arrived are not sent again.
 
 The changes are distributed over commits in this order:
 
@@ -28,8 +26,7 @@ and which are new under an old name (`origins`).
 
 import asyncio
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import nullcontext
+from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Final
 
@@ -38,23 +35,18 @@ from msgspec.structs import replace
 
 from aeorsync.core.versions import Kind
 from aeorsync.device.folder.context import PassContext, ProgressCounter
-from aeorsync.device.folder.disk.file_content import ReadResults, read_files, read_modes
 from aeorsync.device.folder.ledger.items import IN_DOUBT
-from aeorsync.device.folder.local_checks import exclusions
 from aeorsync.device.folder.model.events import (
     Noted,
     Phase,
-    Problem,
     ProblemReason,
 )
 from aeorsync.device.folder.model.local import (
     ancestor_folders,
-    chunk_ids,
     is_inside,
-    is_within,
     path_and_ancestors,
 )
-from aeorsync.device.folder.model.steps import Plan, SentChange, Upload, paths_of
+from aeorsync.device.folder.model.steps import Plan, SentChange, paths_of
 from aeorsync.device.folder.observe import interrupted
 from aeorsync.device.folder.transfers import MAX_CONCURRENT_PIECES
 from aeorsync.device.folder.upload.batch import (
@@ -64,9 +56,13 @@ from aeorsync.device.folder.upload.batch import (
     group_changes,
     sent_changes,
 )
-from aeorsync.device.folder.upload.chunk_reads import lend_wanted_chunks, read_wanted_chunks
+from aeorsync.device.folder.upload.batch_reader import (
+    MAX_UNCHECKED_BYTES,
+    BatchReader,
+    retry_later,
+    without_failed,
+)
 from aeorsync.device.folder.upload.committed import report_committed
-from aeorsync.device.folder.upload.damage import find_damaged
 from aeorsync.device.folder.upload.expectations import Expectations
 from aeorsync.device.folder.upload.large_files import (
     LargeUploadTracker,
@@ -74,11 +70,6 @@ from aeorsync.device.folder.upload.large_files import (
     report_rejected,
 )
 from aeorsync.device.folder.upload.origins import UploadOrigins, find_origins
-from aeorsync.device.folder.upload.recipes import (
-    RecipeSender,
-    compare_with_synced,
-    find_missing_chunks,
-)
 from aeorsync.device.folder.upload.rejections import is_definite_rejection
 from aeorsync.device.folder.upload.renames import find_edited_renames
 from aeorsync.errors import (
@@ -98,16 +89,12 @@ from aeorsync.wire.blobs import (
     CommitReply,
 )
 from aeorsync.wire.framing import Chunk
-from aeorsync.wire.limits import KIB
 
 MAX_CHANGES_PER_COMMIT: Final = 2500
 MAX_CHUNKS_PER_COMMIT: Final = 250_000
 """Limits the size of the request, except for a single file that has more chunks."""
-MAX_UNCHECKED_BYTES: Final = 64 * KIB
-"""Batches up to this size are sent without asking which chunks the server has."""
 MAX_REJECTIONS: Final = 100
 """After so many refusals in one pass, the rest is not sent."""
-_SMALL_FILE_SIZE: Final = 32 * KIB
 _INVALID_BASE_ERROR: Final = "base is not an ETag of "
 """The prefix of the server's message for an invalid ETag, which has no specific error code."""
 _DELETE_DENIED_MESSAGE: Final = (
@@ -158,21 +145,16 @@ class _Push:
             for folder in path_and_ancestors(edit.path)
         }
         self._moves = plan.find_moves()
-        self._sources = plan.move_sources(self._moves)
         self._rename_targets: dict[str, str] = {}  # of edited files, by old path
         self._progress = ProgressCounter(
             Phase.PUSH, context.report, total, plan.upload_bytes(self._moves)
         )
         self._resend_whole: set[str] = set()
-        self._modes: dict[str, int] = {}  # of the files that were read, until they are committed
-        self._vanished: set[str] = set()  # uploads that were gone when their mode was read
-        # Held while small files are read or a commit is recorded. Both make many short system
-        # calls, and two such threads would mostly pass the GIL back and forth.
-        self._short_calls_lock = asyncio.Lock()
         self._send_turns = asyncio.Semaphore(MAX_CONCURRENT_PIECES)
         self._may_send_ahead = self._has_more_batches = True
         self._started_batches: deque[CommitBatch] = deque()
         self._large = LargeUploadTracker(context, self._progress)
+        self._reader = BatchReader(context, self._large, plan.move_sources(self._moves))
         self._cursor: str | None = None
         self._recording: asyncio.Task[None] | None = None
         self._origins = UploadOrigins.empty()
@@ -312,61 +294,18 @@ class _Push:
             return None
         return ledger.journal.cursor
 
-    # Reading
-
     async def _prepare_batch(self, batch: CommitBatch, *, sends_ahead: bool) -> _PreparedBatch:
-        unread = [
-            upload for upload in batch.uploads if upload.is_unread or _may_be_key(upload, batch)
-        ]
-        results = ReadResults()
-        has_small_files = batch.size < len(unread) * _SMALL_FILE_SIZE
-        read_lock = self._short_calls_lock if has_small_files else nullcontext()
-        if unread:
-            async with read_lock:
-                results, keys = await blocking.run(self._read_and_detect_keys, unread)
-            self._modes |= results.modes
-            self._context.report_problems(keys)
-            batch = batch.without(*(key.path for key in keys))
-            batch = self._without_failed(batch, results.failed).with_contents(results.contents)
-        if (lender := self._context.lender) is not None:
-            damaged = await find_damaged(self._context, lender, batch.uploads)
-            batch = self._without_failed(batch, damaged)
-        files = [upload for upload in batch.uploads if upload.content is not None]
-        if not files:
-            return _PreparedBatch(batch)
-        wanted = await self._choose_chunks(batch, files)
-        unsent = (upload for upload in files if upload.path not in self._large.completed)
-        if changed := await lend_wanted_chunks(self._context, unsent, wanted):
-            batch = self._without_failed(batch, changed)
-            files = [upload for upload in files if upload.path not in changed]
-        async with read_lock:
-            chunks, failed = await blocking.run(
-                read_wanted_chunks, self._context.root, files, wanted, results
-            )
-        if batch.size > MAX_UNCHECKED_BYTES and any(upload.synced for upload in files):
-            edited = [upload for upload in files if upload.path not in self._large.completed]
-            finders = await blocking.run(compare_with_synced, edited)
-            chunks = await RecipeSender(self._context, finders).send(chunks)
-        batch = self._without_failed(batch, failed)
-        if sends_ahead and batch.size > MAX_UNCHECKED_BYTES and await self._send_ahead(chunks):
+        batch, chunks = await self._reader.read(batch)
+        is_worth_sending_ahead = bool(chunks) and batch.size > MAX_UNCHECKED_BYTES
+        if sends_ahead and is_worth_sending_ahead and await self._send_ahead(chunks):
             return _PreparedBatch(batch, sent_ahead=chunks)
         return _PreparedBatch(batch, chunks)
-
-    async def _choose_chunks(self, batch: CommitBatch, files: list[Upload]) -> set[bytes]:
-        """Return the IDs of the chunks to send. Only a large batch asks which are missing."""
-        on_server = self._large.completed.keys() | batch.moves.keys()
-        new = [upload for upload in files if upload.path not in on_server]
-        if batch.size > MAX_UNCHECKED_BYTES:
-            return await find_missing_chunks(self._context, new)
-        return {
-            name for upload in new if upload.content for name in chunk_ids(upload.content.chunks)
-        }
 
     async def _send_ahead(self, chunks: list[Chunk]) -> bool:
         """Send chunks before their commit. Return False if the commit must carry them."""
         sizer = self._context.request_sizer
         async with self._send_turns:
-            if not chunks or not self._may_send_ahead or self._rejection_count >= MAX_REJECTIONS:
+            if not self._may_send_ahead or self._rejection_count >= MAX_REJECTIONS:
                 return False
             began = sizer.start_time()
             try:
@@ -379,26 +318,12 @@ class _Push:
         self._context.stats.bytes_sent += size
         return True
 
-    def _read_and_detect_keys(self, unread: list[Upload]) -> tuple[ReadResults, list[Problem]]:
-        """Read files, and find the key files among them that must not be uploaded."""
-        results = read_files(
-            self._context.root, {upload.path: upload.fingerprint for upload in unread}
-        )
-        return results, exclusions.exclude_key_files(self._context.ledger, results.data)
-
-    def _without_failed(self, batch: CommitBatch, failed: Mapping[str, AeorError]) -> CommitBatch:
-        for path, error in failed.items():
-            if isinstance(error, StaleError):
-                self._retry_later(batch, path)
-            else:
-                self._context.report_problem(path, ProblemReason.UNREADABLE, error.message)
-        return batch.without(*failed)
-
     # Committing
 
     async def _commit(self, prepared: _PreparedBatch) -> None:
         chunks, sent_ahead = prepared.chunks, prepared.sent_ahead
-        batch, modes = await self._with_modes(self._without_non_empty_folders(prepared.batch))
+        batch = self._without_non_empty_folders(prepared.batch)
+        batch, modes = await self._reader.with_modes(batch)
         while (batch := self._without_needed_sources(batch)).count:
             rows = sent_changes(batch)
             paths = [row.path for row in rows]
@@ -428,7 +353,7 @@ class _Push:
                     # The next pass replaces the ETags (`observe.former_etags`).
                     self._context.remaining.has_remote_changes = True
                     stale = dict.fromkeys(paths, StaleError(error.message))
-                    batch = self._without_failed(batch, stale)
+                    batch = without_failed(self._context, batch, stale)
                 elif retry_batch := await self._without_invalid_base(batch, error):
                     batch = retry_batch
                 elif sent_ahead and isinstance(error, BadRequestError):
@@ -466,7 +391,9 @@ class _Push:
             raise error
         await blocking.run(self._context.ledger.items.report, {path: IN_DOUBT})
         self._context.remaining.has_remote_changes = True
-        return self._without_failed(batch, dict.fromkeys(inside, StaleError(error.message)))
+        return without_failed(
+            self._context, batch, dict.fromkeys(inside, StaleError(error.message))
+        )
 
     async def _without_invalid_base(
         self, batch: CommitBatch, error: AeorError
@@ -552,51 +479,6 @@ class _Push:
             report_rejected(self._context, path, error)
         return batch.without(*paths)
 
-    async def _with_modes(
-        self, batch: CommitBatch
-    ) -> tuple[CommitBatch, Mapping[str, int] | None]:
-        """Read the permission bits that are not known yet, and leave out what is gone by now.
-
-        Without them the commit cannot say who may read or run a file that may be created again.
-        What was read in a directory that is gone is left out too. The server would create that
-        directory with default permissions, and the next pass would download it.
-        """
-        known, paths = self._modes, [upload.path for upload in batch.uploads]
-        read = {path: known.pop(path) for path in paths if path in known}
-        paths = [path for path in paths if path not in read]
-        modes = await blocking.run(read_modes, self._context.root, paths)
-        if modes is None:
-            uploads = [one.with_mode(None, self._sources.get(one.path)) for one in batch.uploads]
-            return replace(batch, uploads=uploads), None
-        self._vanished |= set(paths) - modes.keys()
-        left_out = {
-            upload.path: StaleError("it no longer exists")
-            for upload in (batch.uploads if self._vanished else ())
-            if is_within(upload.path, self._vanished)
-        }
-        modes |= read
-        closed = [upload for upload in batch.uploads if upload.was_restricted]
-        replaced = await blocking.run(self._find_replaced_paths, closed) if closed else set()
-        uploads = [
-            one.with_mode(
-                modes.get(one.path), self._sources.get(one.path), is_replaced=one.path in replaced
-            )
-            for one in batch.uploads
-        ]
-        batch = replace(batch, uploads=uploads)
-        return self._without_failed(batch, left_out), modes
-
-    def _find_replaced_paths(self, uploads: list[Upload]) -> set[str]:
-        """Return the paths where another file has replaced the synced one. Blocking."""
-        return {
-            upload.path
-            for upload in uploads
-            if upload.synced
-            and self._context.root.is_replaced(
-                upload.path, upload.synced.fingerprint, upload.fingerprint
-            )
-        }
-
     async def _record_and_report(
         self,
         batch: CommitBatch,
@@ -606,7 +488,7 @@ class _Push:
         since: str | None,
     ) -> None:
         # `PassContext.mark_if_racy` still marks as racy what was saved just before the pass.
-        async with self._short_calls_lock:
+        async with self._reader.short_calls_lock:
             await blocking.run(self._context.record_commit, op, rows, reply, since, is_racy=False)
             report_committed(self._context, batch)
             self._progress.add(batch.count, batch.size)
@@ -678,12 +560,8 @@ class _Push:
         if path not in stats.retried:
             # The obstacle may be gone in the next pass, such as versions in conflict in a folder.
             stats.retried.add(path)
-            self._retry_later(batch, path)
+            retry_later(self._context, batch, path)
         report_rejected(self._context, path, error, is_deletion=delete is not None)
-
-    def _retry_later(self, batch: CommitBatch, path: str) -> None:
-        """Retry a path in the next pass, together with the path it was moved from."""
-        self._context.remaining.retry_paths |= {path, batch.moves.get(path, path)}
 
     def _report_unsent(self, batch: CommitBatch) -> None:
         text = f"it was not sent: the server refused {MAX_REJECTIONS} others before it"
@@ -692,12 +570,3 @@ class _Push:
             *(delete.path for delete in batch.deletes),
         ):
             self._context.report_problem(path, ProblemReason.REFUSED, text)
-
-
-def _may_be_key(upload: Upload, batch: CommitBatch) -> bool:
-    """Whether an already hashed file must be checked for keys before it is uploaded."""
-    return (
-        upload.content is not None
-        and upload.fingerprint.size <= _SMALL_FILE_SIZE
-        and upload.path not in batch.moves
-    )
