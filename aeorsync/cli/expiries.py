@@ -16,9 +16,9 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.accounts.shares import SharesReply
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.devices import DevicesReply
+    from aeorsync.wire.shares import SharesReply
 
 _WARNING_DAYS: Final = 30
 

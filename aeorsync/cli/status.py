@@ -36,15 +36,12 @@ from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.attention import NO_BACKUP_ADVICE, UNKNOWN_BACKUP
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.cluster.status import StatusReply
-    from aeorsync.node.api.state.backups import BackupStatus
-    from aeorsync.node.cluster.members.absence import Return
-    from aeorsync.node.search.service import SearchState
-    from aeorsync.node.storage.access.exposed_keys import ExposedKey
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.attention import AttentionItem
     from aeorsync.wire.conflicts import ConflictsReply
+    from aeorsync.wire.members import Return
     from aeorsync.wire.safety import SafetyReply
+    from aeorsync.wire.status import BackupStatus, ExposedKey, SearchState, StatusReply
     from aeorsync.wire.suspensions import SuspensionItem
 
 commands = Commands()

@@ -94,3 +94,46 @@ class InvitationGrant(msgspec.Struct, frozen=True, kw_only=True):
 def local_folder_name(path: TreePath) -> str:
     """Return the local name for a server folder on other machines."""
     return to_names(path)[-1] if path != ROOT else "Files"
+
+
+class InvitationMade(msgspec.Struct, frozen=True):
+    """A newly created invitation.
+
+    Attributes:
+        code: The invitation code: a number and two words.
+        command: The command to run on the other machine.
+        path: The folder that it grants access to. Null for a node invitation.
+        url: The URL at which the other machine reaches this node.
+        expires_at: When the invitation expires if it is not used.
+        outside_command: The command to run in another network. Null if the node has no outside
+            address, if ``command`` already uses it, or if the request named an address.
+        link: The URL that uses the code in a browser. Null for a node invitation.
+        person: The person whom the code signs in, or null.
+        is_new: Whether this request has added that person. Null without ``person``.
+    """
+
+    code: str
+    command: str
+    path: str | None
+    url: str
+    expires_at: int
+    outside_command: str | None = None
+    link: str | None = None
+    person: str | None = None
+    is_new: bool | None = None
+
+
+class InvitationState(msgspec.Struct, frozen=True):
+    """The status of an invitation.
+
+    Attributes:
+        state: ``open``, ``used`` or ``ended``.
+        label: The name of the machine that used the code, and of its key. Null if it is unused.
+        key_id: Id of the key that was created. Null for a node.
+        tries_left: Number of further wrong attempts after which the code is invalidated.
+    """
+
+    state: str
+    label: str | None
+    key_id: UUID | None
+    tries_left: int

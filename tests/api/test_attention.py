@@ -13,10 +13,10 @@ from aeorsync.errors import CorruptError
 from aeorsync.node.api.attention import access_entries, cluster_entries, node_entries
 from aeorsync.node.api.state import damaged_files
 from aeorsync.node.api.state.backups import BackupMonitor
-from aeorsync.node.cluster.peers.records import PeerState, SyncStatus
 from aeorsync.node.storage.backup.state import BackupState, write_state
 from aeorsync.node.storage.content import files as content_files
 from aeorsync.wire.attention import AttentionItem
+from aeorsync.wire.peer_states import PeerState, SyncStatus
 from aeorsync.wire.public_address import PublicAddressStatus
 from tests.api.report_requests import report_body
 from tests.storage.stores import flip_bit, pack_files

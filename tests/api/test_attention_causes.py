@@ -9,13 +9,13 @@ from unittest.mock import AsyncMock
 import pytest
 
 from aeorsync.node.api.state.backups import BackupMonitor
-from aeorsync.node.cluster.members.absence import Return
-from aeorsync.node.cluster.srv_peers import SrvState
-from aeorsync.node.storage.access.exposed_keys import ExposedKey
 from aeorsync.node.storage.backup.state import BackupState, write_state
 from aeorsync.node.storage.maintenance import eviction
 from aeorsync.node.storage.records.node_metadata import NodeMetadata
+from aeorsync.wire.members import Return
+from aeorsync.wire.peer_states import SrvState
 from aeorsync.wire.port_mapping import PortMappingStatus
+from aeorsync.wire.status import ExposedKey
 from tests.support.api.nodes import NodeClient, Start
 from tests.support.timing.clock import FakeClock
 

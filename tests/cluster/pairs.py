@@ -20,8 +20,6 @@ from aeorsync.node.cluster.peers.records import (
     CursorRecord,
     PeerConnectionRecord,
     PeerConnectionStore,
-    PeerState,
-    SyncStatus,
 )
 from aeorsync.node.storage.changes.operations import FileState, put_file
 from aeorsync.node.storage.commit.writer import Committed
@@ -31,6 +29,7 @@ from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
+from aeorsync.wire.peer_states import PeerState, SyncStatus
 from aeorsync.wire.peers import PeerSettings
 from tests.support.aeordb.versionless import versionless_peers
 from tests.support.cluster.cycles import context

@@ -10,11 +10,12 @@ from aeorsync.node.cluster import on_demand
 from aeorsync.node.cluster.connections import peer_connection as peer_connection_module
 from aeorsync.node.cluster.connections import registry, session
 from aeorsync.node.cluster.member import Member
-from aeorsync.node.cluster.peers.records import Direction, PeerConnectionStore
+from aeorsync.node.cluster.peers.records import PeerConnectionStore
 from aeorsync.node.storage.commit.draft import Draft
 from aeorsync.node.storage.records.node_metadata import NodeMetadata
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.tree.views import View
+from aeorsync.wire.peer_states import Direction
 from aeorsync.wire.peers import PeerSettings
 from tests.cluster.pairs import (
     NOW,

@@ -24,7 +24,7 @@ from aeorsync.device.folder.observe.changes import OtherClusterError
 from aeorsync.device.folder.transfers import MAX_REQUEST_BYTES
 from aeorsync.node.api import commits
 from aeorsync.node.api.state.node import Node
-from aeorsync.node.cluster.peers.records import PeerState, SyncStatus
+from aeorsync.wire.peer_states import PeerState, SyncStatus
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     PULL,

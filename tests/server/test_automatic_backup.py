@@ -9,10 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.node.api.state.backups import BackupMonitor, BackupStatus
+from aeorsync.node.api.state.backups import BackupMonitor
 from aeorsync.node.server import automatic_backup
 from aeorsync.node.storage.backup.state import BackupState, write_state
 from aeorsync.system import processes
+from aeorsync.wire.status import BackupStatus
 from tests.support.timing.clock import AdjustableClock
 
 HOUR_S, DAY_S = 3600, 86_400

@@ -47,11 +47,11 @@ from aeorsync.device.folder.model.events import Outcome
 from aeorsync.device.folder.model.options import Options
 from aeorsync.device.folder.session import FolderSync
 from aeorsync.errors import AeorError
-from aeorsync.node.cluster.peers.records import PeerState, SyncStatus
 from aeorsync.node.storage.commit.replaced_versions import MIN_LIFETIME_MS, past_versions
 from aeorsync.node.storage.commit.resolved_conflicts import PastVersion
 from aeorsync.node.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.runtime.clock import SystemClock
+from aeorsync.wire.peer_states import PeerState, SyncStatus
 from tests.support.api.nodes import StandaloneMember
 from tests.support.nodes.hosts import HookedTransport, Host, KilledError, pull
 from tools.folders.trees import Seen, digest, exchange, leaf_at, look, move_new, original_of

@@ -57,8 +57,8 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.accounts.replies import KeyItem, KeyMade, KeyRevoked, KeyUpdated
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.keys import KeyItem, KeyMade, KeyRevoked, KeyUpdated
     from aeorsync.wire.suspensions import ResumeReply
 
 EPILOG: Final = """\

@@ -20,8 +20,8 @@ from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import AeorError, StartupError
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.cluster.certificates import CertificatesReply
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.members import CertificatesReply
 
 EPILOG: Final = """\
 Examples:

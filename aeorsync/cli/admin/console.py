@@ -18,8 +18,8 @@ from aeorsync.core.addresses import is_loopback_url
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.console.sign_in_links import SignInLink
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.users import SignInLink
 
 EPILOG: Final = """\
 Examples:

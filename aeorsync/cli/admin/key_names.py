@@ -13,8 +13,8 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.accounts.replies import KeyItem, KeysReply
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.keys import KeyItem, KeysReply
 
 _MIN_ID_PREFIX: Final = 8
 _NUMBER_SUFFIX: Final = re.compile(r" [0-9]+\Z")

@@ -12,10 +12,9 @@ from aeorsync.config.values import CommandError
 from aeorsync.errors import AeorError
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.cluster.members import MembersReply, MemberState
-    from aeorsync.node.api.cluster.peers import PeersReply
-    from aeorsync.node.cluster.peers.records import PeerState
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.members import MembersReply, MemberState
+    from aeorsync.wire.peer_states import PeersReply, PeerState
 
     _Node = JsonOf[PeerState] | JsonOf[MemberState]
     _Nodes = JsonOf[PeersReply] | JsonOf[MembersReply]

@@ -31,12 +31,9 @@ from aeorsync.core.plurals import format_count
 from aeorsync.errors import BadRequestError
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.cluster.absence import AbsenceReply
-    from aeorsync.node.api.cluster.members import MembersReply
-    from aeorsync.node.api.cluster.peers import PeersReply, RemovedReply
-    from aeorsync.node.cluster.on_demand import TriggerReport
-    from aeorsync.node.cluster.peers.records import PeerState
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.members import AbsenceReply, MembersReply
+    from aeorsync.wire.peer_states import PeersReply, PeerState, RemovedReply, TriggerReport
 
 EPILOG: Final = """\
 Examples:

@@ -20,9 +20,14 @@ from aeorsync.config.requests import send_request
 from aeorsync.core.plurals import format_count
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.cluster.diverged import DivergedPath, DivergedReply
-    from aeorsync.node.api.cluster.policies import PoliciesReply, PolicyRemoved, PolicyState
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.policies import (
+        DivergedPath,
+        DivergedReply,
+        PoliciesReply,
+        PolicyRemoved,
+        PolicyState,
+    )
 
 EPILOG: Final = """\
 Examples:

@@ -40,9 +40,9 @@ from aeorsync.core.plurals import format_count
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.accounts.public_links import PublicLinkMade
-    from aeorsync.node.api.accounts.replies import KeyItem
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.keys import KeyItem
+    from aeorsync.wire.public_links import PublicLinkMade
 
 EPILOG: Final = """\
 Examples:

@@ -27,9 +27,9 @@ from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.core.auth.api_keys import KeyRule
-    from aeorsync.node.api.accounts.replies import UserReply
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.blobs import ConfigReply
+    from aeorsync.wire.users import UserReply
 
 _NO_ACCESS: Final = "--------"
 _READ: Final = "-r--l---"

@@ -24,14 +24,14 @@ from aeorsync.config.values import CommandError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.snapshots.restores import RestoredPathReply
-    from aeorsync.node.api.snapshots.snapshots import (
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.snapshots import (
         DeletedSnapshotReply,
+        RestoredPathReply,
         RestoredTreeReply,
         SnapshotReply,
         SnapshotsReply,
     )
-    from aeorsync.remote.admin import JsonOf
 
 EPILOG: Final = """\
 Examples:

@@ -28,9 +28,10 @@ from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.suspensions import explain
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.accounts.replies import KeysReply, UsersReply
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.keys import KeysReply
     from aeorsync.wire.suspensions import SuspensionItem, SuspensionsReply, UploadsReply
+    from aeorsync.wire.users import UsersReply
 
 
 def list_suspensions(node: TargetNode) -> list[JsonOf[SuspensionItem]]:

@@ -18,8 +18,8 @@ from aeorsync.core.plurals import format_count
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.cluster.peers import PeersReply
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.peer_states import PeersReply
     from aeorsync.wire.unconfirmed import Unconfirmed
 
 _REASONS: Final = {

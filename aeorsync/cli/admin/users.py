@@ -35,10 +35,11 @@ from aeorsync.config.values import CommandError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.accounts.replies import KeyMade, UserNames, UserReply, UsersReply
-    from aeorsync.node.api.accounts.shares import ShareEnded, ShareItem
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.devices import Ending
+    from aeorsync.wire.keys import KeyMade
+    from aeorsync.wire.shares import ShareEnded, ShareItem
+    from aeorsync.wire.users import UserNames, UserReply, UsersReply
 
 EPILOG: Final = """\
 Examples:

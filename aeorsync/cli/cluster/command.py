@@ -39,11 +39,10 @@ from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
-    from aeorsync.node.api.cluster.orphans import OrphansReply
-    from aeorsync.node.api.cluster.status import StatusReply
-    from aeorsync.node.cluster.placement.departure import LeavingState
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.members import LeavingState, OrphansReply
     from aeorsync.wire.peers import JoiningReply
+    from aeorsync.wire.status import StatusReply
 
 EPILOG: Final = """\
 Examples:

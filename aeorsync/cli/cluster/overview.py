@@ -20,18 +20,15 @@ from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.attention import explain_old_key
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.cluster.members import MembersReply, MemberState
-    from aeorsync.node.api.cluster.placement import PlacementReply, WorkReply
-    from aeorsync.node.api.cluster.policies import PoliciesReply, PolicyState
-    from aeorsync.node.api.cluster.rejections import PeerRejection
-    from aeorsync.node.api.cluster.status import StatusReply
-    from aeorsync.node.cluster.peers.records import CycleProgress, PeerState
-    from aeorsync.node.cluster.placement.departure import LeavingState
-    from aeorsync.node.cluster.placement.rebalancer import Moves
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.attention import AttentionItem
     from aeorsync.wire.conflicts import ConflictsReply
+    from aeorsync.wire.members import LeavingState, MembersReply, MemberState
+    from aeorsync.wire.peer_states import CycleProgress, PeerRejection, PeerState
+    from aeorsync.wire.placement import Moves, PlacementReply, WorkReply
+    from aeorsync.wire.policies import PoliciesReply, PolicyState
     from aeorsync.wire.safety import SafetyReply
+    from aeorsync.wire.status import StatusReply
 
 THIS_NODE: Final = "this node"
 PRESENCE_COLORS: Final = {

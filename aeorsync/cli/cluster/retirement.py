@@ -18,8 +18,8 @@ from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.system import files
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.cluster.status import StatusReply
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.status import StatusReply
 
 
 def offer_to_remove_service(

@@ -47,14 +47,12 @@ from aeorsync.runtime.concurrency.task_group import wait_for_event
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.cluster.members import MembersReply, MemberState
-    from aeorsync.node.api.cluster.orphans import OrphansReply
-    from aeorsync.node.api.cluster.status import StatusReply
-    from aeorsync.node.api.console.sign_in_links import SignInLink
-    from aeorsync.node.cluster.on_demand import TriggerReport
-    from aeorsync.node.cluster.peers.records import PeerState
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.conflicts import ConflictsReply
+    from aeorsync.wire.members import MembersReply, MemberState, OrphansReply
+    from aeorsync.wire.peer_states import PeerState, TriggerReport
+    from aeorsync.wire.status import StatusReply
+    from aeorsync.wire.users import SignInLink
 
 _COLUMNS: Final = ("NODE", "PRESENCE", "LAG", "TRANSFER", "SYNCS")
 _DIRECTION_LABELS: Final = {"pull": "download", "push": "upload"}

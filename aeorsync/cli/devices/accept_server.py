@@ -45,10 +45,10 @@ from aeorsync.runtime.command_lines import join
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.cluster.placement import PlacementReply
-    from aeorsync.node.api.cluster.status import StatusReply
-    from aeorsync.node.api.operations.stats import StatsReply
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.placement import PlacementReply
+    from aeorsync.wire.stats import StatsReply
+    from aeorsync.wire.status import StatusReply
 
 _POLL_INTERVAL_S: Final = 1.0
 _MAX_STALLED_POLLS: Final = 60

@@ -23,8 +23,8 @@ from aeorsync.runtime.disk_reserve import disk_reserve
 from aeorsync.system import volumes
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.operations.stats import StatsReply
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.stats import StatsReply
 
 _GUIDE_PAGE: Final = "docs/guide/existing-files.md"
 _SAME_DISK_TOLERANCE: Final = 64 << 20

@@ -27,9 +27,9 @@ from aeorsync.runtime.state_files import StateFileError
 from aeorsync.wire.authors import root_key_name
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.accounts.replies import KeyMade
-    from aeorsync.node.api.cluster.status import StatusReply
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.keys import KeyMade
+    from aeorsync.wire.status import StatusReply
 
 _TOKEN_LIFETIME_S: Final = 300
 

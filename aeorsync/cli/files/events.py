@@ -22,8 +22,8 @@ from aeorsync.wire.event_kinds import EVENT_KINDS
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
     from aeorsync.client.model import Event
-    from aeorsync.node.cluster.on_demand import TriggerReport
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.peer_states import TriggerReport
 
 EVENTS_EPILOG: Final = """\
 Examples:

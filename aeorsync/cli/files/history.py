@@ -37,8 +37,8 @@ from aeorsync.runtime.redact import escape_unprintable
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
     from aeorsync.client.model import Version
-    from aeorsync.node.api.snapshots.histories import HistoryReply
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.snapshots import HistoryReply
     from aeorsync.wire.timeline import Timeline
 
 HISTORY_EPILOG: Final = """\

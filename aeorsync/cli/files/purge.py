@@ -39,8 +39,8 @@ from aeorsync.wire.purges import BYTES_DEFERRED
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
-    from aeorsync.node.api.files.purge import PurgedReply, PurgesReply, PurgeState, PurgingNode
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.purges import PurgedReply, PurgesReply, PurgeState, PurgingNode
 
 EPILOG: Final = """\
 Examples:

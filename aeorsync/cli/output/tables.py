@@ -13,10 +13,9 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.cluster.members import MemberState
-    from aeorsync.node.cluster.on_demand import TriggerReport
-    from aeorsync.node.cluster.peers.records import PeerState
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.members import MemberState
+    from aeorsync.wire.peer_states import PeerState, TriggerReport
 
 _PEER_COLUMNS: Final = ("PEER", "STATE", "SYNCED", "CLOCK")
 _CYCLE_COLUMNS: Final = ("NODE ID", "RESULT", "CHANGED", "CONFLICTS")

@@ -26,9 +26,9 @@ from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.invitations import MAX_DEVICE_KEYS
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.accounts.passwords import LoginMade, PasswordSet
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.devices import Ending
+    from aeorsync.wire.users import LoginMade, PasswordSet
 
 EPILOG: Final = """\
 Examples:

@@ -14,8 +14,8 @@ from aeorsync.config.settings import TargetNode
 from aeorsync.core.paths import TreePath, is_inside
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.accounts.folder_access import FolderAccess, FolderAccessItem
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.shares import FolderAccess, FolderAccessItem
 
 _SENTENCES: Final = {
     "administrator": "{user} is an administrator",

@@ -8,8 +8,8 @@ from aeorsync.config.values import CommandError
 from aeorsync.errors import AeorError, DeniedError
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.accounts.people import CurrentPerson
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.users import CurrentPerson
 
 
 class OlderNodeError(CommandError):

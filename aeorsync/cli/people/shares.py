@@ -28,8 +28,8 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.accounts.shares import ShareEnded, ShareItem, SharesReply
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.shares import ShareEnded, ShareItem, SharesReply
 
 _SHOW_TIME_WITHIN_MS: Final = 86_400_000  # an expiry this close is shown with its time
 _DISTANT_MS: Final = 9 * 365 * 86_400_000  # older nodes report ten years for no expiry

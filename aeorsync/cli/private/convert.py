@@ -43,8 +43,8 @@ from aeorsync.runtime import blocking, command_lines, presence, private_marker, 
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.files.purge import PurgedReply
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.purges import PurgedReply
 
 _PURGE_LIMITS_MESSAGE: Final = (
     "The nodes' databases keep the old names in their tombstones until those expire. "

@@ -17,9 +17,9 @@ from aeorsync.remote import admin
 from aeorsync.runtime import blocking, log
 
 if TYPE_CHECKING:
-    from aeorsync.node.api.accounts.replies import KeysReply
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.devices import DevicesReply
+    from aeorsync.wire.keys import KeysReply
 
 _CHECK_INTERVAL_MS: Final = 86_400_000
 _RETRY_INTERVAL_MS: Final = 3_600_000

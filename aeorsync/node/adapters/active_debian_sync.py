@@ -31,8 +31,6 @@ from aeorsync.node.api.web.endpoint import (
     json_response,
     text_parameter,
 )
-from aeorsync.node.cluster.on_demand import TriggerReport
-from aeorsync.node.cluster.peers.records import PeerState
 from aeorsync.node.storage.records.sync_history import (
     DIRECTIONS,
     MAX_LIMIT,
@@ -42,6 +40,7 @@ from aeorsync.node.storage.records.sync_history import (
 )
 from aeorsync.runtime import blocking
 from aeorsync.wire.bodies import RequestBody
+from aeorsync.wire.peer_states import PeerState, TriggerReport
 from aeorsync.wire.peers import PeerPatch, PeerSettings
 
 _DEFAULT_HISTORY_ROWS: Final = 50

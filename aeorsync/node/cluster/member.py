@@ -54,14 +54,13 @@ from aeorsync.node.cluster.members.join import Dial, dial
 from aeorsync.node.cluster.members.roster import RejectionState, Roster
 from aeorsync.node.cluster.members.tombstones import MAX_INTERVAL_S, TombstoneCollector
 from aeorsync.node.cluster.members.version_cleanup import thin_versions_periodically
-from aeorsync.node.cluster.on_demand import RepairSummary, TriggerReport, repair_all, run_cycles
+from aeorsync.node.cluster.on_demand import RepairSummary, repair_all, run_cycles
 from aeorsync.node.cluster.overtaking.offers import OvertakingReceiver
 from aeorsync.node.cluster.peers.records import (
     LOST_ADDRESSES,
     PeerConnectionDefaults,
     PeerConnectionRecord,
     PeerConnectionRemoval,
-    PeerState,
     RemovalSide,
     parse_peer_settings,
 )
@@ -88,6 +87,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.runtime.log import get_logger
+from aeorsync.wire.peer_states import PeerState, TriggerReport
 from aeorsync.wire.peers import PeerSettings
 
 NO_PEER_SETTINGS: Final = PeerSettings()

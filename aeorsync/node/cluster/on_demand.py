@@ -5,69 +5,20 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-import msgspec
-from msgspec import UNSET, UnsetType
+from msgspec import UNSET
 
 from aeorsync.errors import AeorError
 from aeorsync.node.cluster.connections.peer_connection import (
     PeerConnection,
     active_aeorsync_connections,
 )
+from aeorsync.wire.peer_states import PeerResult, PeerSkipped, TriggerReport
 from aeorsync.wire.tree_nodes import RepairResult, SkippedPeer
 
 SYNC_TIMEOUT_S: Final = 60.0
 """Timeout for one peer's cycle."""
 REPAIR_TIMEOUT_S: Final = 300.0
 """Timeout for one peer's repair."""
-
-
-class PeerResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of a manually triggered sync cycle with one peer.
-
-    Attributes:
-        node_id: The peer's node id.
-        ok: Whether all of the peer's changes were pulled or, for a push, all local changes were
-            delivered.
-        changes_applied: Whether anything changed on this node or, for a push, on the peer.
-        operations_applied: The number of entries that changed.
-        conflicts_detected: The number of changed entries that are in conflict.
-        error: The reason for the failure.
-    """
-
-    node_id: int
-    ok: bool
-    changes_applied: bool | UnsetType = UNSET
-    operations_applied: int | UnsetType = UNSET
-    conflicts_detected: int | UnsetType = UNSET
-    error: str | UnsetType = UNSET
-
-
-class PeerSkipped(msgspec.Struct, frozen=True):
-    """A peer that was skipped, with the reason."""
-
-    node_id: int
-    state: str
-    reason: str
-
-
-class TriggerReport(msgspec.Struct, frozen=True, kw_only=True):
-    """The results of manually triggered sync cycles.
-
-    Attributes:
-        peers_synced: The number of peers that synced successfully.
-        peers_failed: The number of peers that failed to sync.
-        peers_skipped: The number of peers that were skipped.
-        results: The result for each peer that was contacted.
-        skipped: The peers that were skipped.
-        forced_active: The node ids of the inactive peers that ``force_activate`` activated.
-    """
-
-    peers_synced: int
-    peers_failed: int
-    peers_skipped: int
-    results: tuple[PeerResult, ...] = ()
-    skipped: tuple[PeerSkipped, ...] = ()
-    forced_active: tuple[int, ...] = ()
 
 
 async def run_cycles(

@@ -9,7 +9,6 @@ import asyncio
 from contextlib import suppress
 from typing import Final
 
-import msgspec
 from msgspec.structs import replace
 
 from aeorsync.core.addresses import SrvService, parse_address
@@ -17,29 +16,11 @@ from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.node.cluster.member import Member
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
+from aeorsync.wire.peer_states import SrvState
 
 FIRST_LOOKUP_RETRY_S: Final = 5.0
 """Pause after a failed lookup, until the first lookup succeeds."""
 _log = get_logger(__name__)
-
-
-class SrvState(msgspec.Struct, frozen=True):
-    """The state of peer discovery through DNS SRV records.
-
-    Attributes:
-        name: The DNS name of the records.
-        addresses: The base URLs from the last successful lookup.
-        silent: The addresses at which no node of this cluster responded after that lookup.
-        read_at: The time of that lookup, in milliseconds since the Unix epoch; None if no lookup
-            has succeeded.
-        error: The reason why the last lookup failed; None if it succeeded.
-    """
-
-    name: str
-    addresses: tuple[str, ...] = ()
-    silent: tuple[str, ...] = ()
-    read_at: int | None = None
-    error: str | None = None
 
 
 class SrvPeerDiscovery:

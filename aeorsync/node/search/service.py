@@ -10,12 +10,9 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final, Literal
-
-import msgspec
+from typing import Final
 
 from aeorsync.core import paths
-from aeorsync.core.paths import TreePath
 from aeorsync.errors import UnavailableError
 from aeorsync.node.search import database, formats
 from aeorsync.node.search.changes import IndexChanges
@@ -29,6 +26,7 @@ from aeorsync.runtime.concurrency.bus import Bus, Listener
 from aeorsync.runtime.concurrency.task_group import time_limit
 from aeorsync.runtime.worker import WorkerExitedError
 from aeorsync.system.interface.files import FileInUseError
+from aeorsync.wire.status import Failure, SearchState
 
 CATCH_UP_TIMEOUT_S: Final = 0.3
 """Seconds that a search waits for the latest changes to be indexed."""
@@ -43,44 +41,6 @@ _COUNT_S: Final = 1.0
 _IDLE_TIMEOUT_S: Final = 60.0
 """Seconds without a change after which the indexer process is stopped."""
 _MAX_LISTED_FAILURES: Final = 100
-
-
-class Failure(msgspec.Struct, frozen=True):
-    """A file whose text cannot be extracted.
-
-    Attributes:
-        path: The path of the file.
-        reason: The error reported by the extractor.
-    """
-
-    path: TreePath
-    reason: str
-
-
-class SearchState(msgspec.Struct, frozen=True):
-    """The status of the index used by `GET /search`.
-
-    Attributes:
-        state: ``waiting`` until the first search, then ``behind`` or ``ready``.
-        indexed: The fraction of files that are searchable, from 0 to 1.
-        bytes: The size of the index on disk.
-        files: The number of files, folders and symlinks that are searchable by name.
-        texts: The number of files with text, counting identical files once.
-        unread: The number of texts that cannot be extracted.
-        failures: The first 100 paths whose text cannot be extracted.
-        missing: Formats skipped because a library is missing. ``aeorsync[search]`` installs all.
-        problem: The reason why the indexer process is not running, or null if there is no problem.
-    """
-
-    state: Literal["waiting", "behind", "ready"]
-    indexed: float
-    bytes: int
-    files: int
-    texts: int
-    unread: int
-    failures: list[Failure]
-    missing: list[str]
-    problem: str | None = None
 
 
 class SearchService:

@@ -40,7 +40,6 @@ from aeorsync.node.api.state.node import Node
 from aeorsync.node.cluster.member import Member
 from aeorsync.node.cluster.members.version_cleanup import process_purges_periodically
 from aeorsync.node.cluster.peers.scope import filters_allow_path_from
-from aeorsync.node.cluster.placement.rebalancer import Moves
 from aeorsync.node.cluster.srv_peers import SrvPeerDiscovery
 from aeorsync.node.search import database
 from aeorsync.node.search.service import SearchService
@@ -63,6 +62,7 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.runtime.concurrency.task_group import time_limit
 from aeorsync.runtime.log import get_logger
+from aeorsync.wire.placement import Moves
 
 if TYPE_CHECKING:
     from aeorsync.node.storage.shared.store import SharedStore

@@ -16,7 +16,7 @@ from aeorsync.node.adapters.harper.operations import (
     to_peer_settings,
     to_subscriptions,
 )
-from aeorsync.node.cluster.peers.records import Direction
+from aeorsync.wire.peer_states import Direction
 
 DOCS = Subscription(database="dev", table="docs", subscribe=True, publish=True)
 IMAGES = replace(DOCS, table="img")

@@ -13,18 +13,12 @@ from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.errors import NotFoundError
 from aeorsync.node.cluster.members.absence import MissedDeletionGuard
-from aeorsync.node.cluster.on_demand import TriggerReport
-from aeorsync.node.cluster.peers.records import (
-    Direction,
-    PeerConnectionRemoval,
-    PeerState,
-    SyncStatus,
-    parse_peer_settings,
-)
+from aeorsync.node.cluster.peers.records import PeerConnectionRemoval, parse_peer_settings
 from aeorsync.node.cluster.push_receiver import PushPolicy
 from aeorsync.wire.brief import BriefClock
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.headers import CALLER_URL_HEADER
+from aeorsync.wire.peer_states import Direction, PeerState, SyncStatus, TriggerReport
 from aeorsync.wire.peers import PeerSettings
 from tests.support.api.nodes import KEY, NodeClient, StandaloneMember, Start, client_of
 from tests.support.storage.repositories import put

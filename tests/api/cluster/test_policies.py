@@ -6,9 +6,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from aeorsync.node.api.state.backups import BackupStatus
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.storage.records.node_metadata import NodeMetadata
+from aeorsync.wire.status import BackupStatus
 from tests.support.api.nodes import FakePeerConnections, NodeClient, Start
 
 GONE = 6

@@ -17,12 +17,12 @@ from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.node.api.attention import cluster_entries, node_entries
 from aeorsync.node.api.state.counters import SIZES_CACHE_S, Counters
 from aeorsync.node.cluster.acknowledgements.guarantees import PeerLag
-from aeorsync.node.cluster.peers.records import PeerState, SyncStatus
 from aeorsync.node.cluster.peers.sync_stats import CycleTotals, SyncStats
-from aeorsync.node.cluster.placement.rebalancer import Moves
 from aeorsync.node.storage.records.sync_history import SyncHistory
 from aeorsync.node.storage.store.base import StoreSizes
 from aeorsync.wire.attention import AttentionItem
+from aeorsync.wire.peer_states import PeerState, SyncStatus
+from aeorsync.wire.placement import Moves
 from tests.api.streams import ServedNode
 from tests.support.api.nodes import NodeClient, StandaloneMember, Start
 from tests.support.messages import assert_mentions

@@ -9,9 +9,9 @@ import httpx
 import pytest
 from structlog.testing import capture_logs
 
-from aeorsync.node.cluster.peers.records import Direction
 from aeorsync.node.cluster.push_receiver import PushPolicy
 from aeorsync.node.storage.repository import Repository
+from aeorsync.wire.peer_states import Direction
 from tests.cluster.pairs import SORRY, B, C, Network, run_peer_connection, wait_until_idle
 from tests.support.cluster.peer import FakePeer
 from tests.support.storage.repositories import files, put

@@ -11,12 +11,12 @@ from aeorsync.errors import AeorError, BadRequestError, ConflictError, Unavailab
 from aeorsync.node.cluster.connections import loops
 from aeorsync.node.cluster.connections.loops import RepairLoop
 from aeorsync.node.cluster.connections.peer_connection import PeerConnection
-from aeorsync.node.cluster.peers.records import Direction
 from aeorsync.node.cluster.push import PushReport
 from aeorsync.node.cluster.push_receiver import PushPolicy
 from aeorsync.node.storage.commit.writer import Committed
 from aeorsync.node.storage.repository import Repository
 from aeorsync.runtime.concurrency.bus import Bus
+from aeorsync.wire.peer_states import Direction
 from aeorsync.wire.peers import SyncAcknowledgement
 from tests.cluster.pairs import run_peer_connection, status, wait_for_file, wait_until_idle
 from tests.support.cluster.cycles import context

@@ -12,15 +12,12 @@ from aeorsync.errors import AeorError, ConflictError, UnavailableError
 from aeorsync.node.cluster.connections import peer_connection as peer_connection_module
 from aeorsync.node.cluster.connections import session
 from aeorsync.node.cluster.connections.peer_connection import PeerConnection
-from aeorsync.node.cluster.peers.records import (
-    Direction,
-    PeerConnectionDefaults,
-    PeerConnectionStore,
-)
+from aeorsync.node.cluster.peers.records import PeerConnectionDefaults, PeerConnectionStore
 from aeorsync.node.cluster.pull.cycle import CycleReport, run_cycle
 from aeorsync.node.storage.records.revocations import Revocations
 from aeorsync.node.storage.repository import Repository
 from aeorsync.wire.compression import Encoding
+from aeorsync.wire.peer_states import Direction
 from tests.cluster.pairs import (
     MIB,
     SORRY,

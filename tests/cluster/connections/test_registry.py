@@ -6,9 +6,10 @@ import pytest
 from aeorsync.errors import ConflictError
 from aeorsync.node.cluster.connections.registry import ABANDONED_AFTER_MS
 from aeorsync.node.cluster.member import Member
-from aeorsync.node.cluster.peers.records import PeerConnectionStore, PeerState
+from aeorsync.node.cluster.peers.records import PeerConnectionStore
 from aeorsync.node.storage.records.members import Members
 from aeorsync.node.storage.repository import Repository
+from aeorsync.wire.peer_states import PeerState
 from aeorsync.wire.peers import PeerPatch, PeerSettings
 from tests.cluster.pairs import B, C, Network, add, state
 from tests.support.cluster.peer import FakePeer

@@ -10,17 +10,13 @@ import pytest
 from aeorsync.core.paths import parse
 from aeorsync.core.replication.topology import Topology
 from aeorsync.node.cluster.members.absence import FROM_OTHER_CLUSTER, MissedDeletionGuard
-from aeorsync.node.cluster.members.leave import (
-    Orphans,
-    describe_orphans,
-    find_orphans,
-    make_standalone,
-)
+from aeorsync.node.cluster.members.leave import describe_orphans, find_orphans, make_standalone
 from aeorsync.node.storage.data_folder import DataFolder, open_repository
 from aeorsync.node.storage.records.members import JOINING, Members
 from aeorsync.node.storage.records.node_metadata import NodeMetadata, NodeMetadataStore
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.signing_key import load_or_create_key
+from aeorsync.wire.members import Orphans
 from tests.support.storage.repositories import exchange, files, memory_repository, put, put_many
 from tests.support.timing.clock import FakeClock
 

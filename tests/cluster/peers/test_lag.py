@@ -12,7 +12,7 @@ from aeorsync.node.cluster.peers.lag import (
     pending_paths,
     sync_health,
 )
-from aeorsync.node.cluster.peers.records import Direction, PeerState, SyncStatus
+from aeorsync.wire.peer_states import Direction, PeerState, SyncStatus
 from tests.cluster.pairs import NOW
 
 LONG_AGO = NOW - 10**9

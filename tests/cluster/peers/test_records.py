@@ -6,7 +6,6 @@ import pytest
 from aeorsync.errors import BadRequestError
 from aeorsync.node.cluster.peers.records import (
     CursorRecord,
-    Direction,
     PeerConnectionRecord,
     PeerConnectionStore,
     changed_fields,
@@ -18,6 +17,7 @@ from aeorsync.node.cluster.peers.records import (
 from aeorsync.node.storage.repository import Repository
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.limits import MAX_BANDWIDTH
+from aeorsync.wire.peer_states import Direction
 from aeorsync.wire.peers import PeerPatch, PeerSettings
 from tests.cluster.pairs import NOW
 

@@ -12,9 +12,8 @@ from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.times import optional_datetime
 from aeorsync.node.api.cluster.peers import peer_states
 from aeorsync.node.api.web.endpoint import Call, Json, Routes, json_response
-from aeorsync.node.cluster.peers.records import PeerState
-from aeorsync.node.cluster.srv_peers import SrvState
 from aeorsync.runtime import blocking
+from aeorsync.wire.peer_states import PeerState, SrvState
 
 routes = Routes()
 

@@ -52,11 +52,11 @@ from aeorsync.node.api.request import permissions
 from aeorsync.node.api.request.credentials import read_password
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.api.web.endpoint import Call, Json, Routes, json_response
-from aeorsync.node.cluster.peers.records import Direction, PeerState
 from aeorsync.node.storage.records.sync_history import CycleTotals
 from aeorsync.node.storage.repository import Repository
 from aeorsync.runtime import blocking
 from aeorsync.wire.dates import format_date
+from aeorsync.wire.peer_states import Direction, PeerState
 from aeorsync.wire.peers import JoiningRequest, PeerSettings
 
 OperationHandler = Callable[[Call, Any], Awaitable[object]]

@@ -3,13 +3,11 @@
 from collections.abc import Collection
 from uuid import UUID
 
-import msgspec
-
 from aeorsync.core import paths
 from aeorsync.core.auth import devices
 from aeorsync.core.auth.api_keys import KeyRecord, without_items
 from aeorsync.core.auth.management import Manager
-from aeorsync.core.auth.people import Role, holder_name, role_of
+from aeorsync.core.auth.people import holder_name, role_of
 from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import NotFoundError
@@ -28,57 +26,11 @@ from aeorsync.node.api.web.endpoint import (
     json_response,
     text_parameter,
 )
-from aeorsync.node.storage.access.reach import Route, Through, who_reaches
+from aeorsync.node.storage.access.reach import Route, who_reaches
 from aeorsync.runtime import blocking
+from aeorsync.wire.shares import FolderAccess, FolderAccessItem
 
 routes = Routes()
-
-
-class FolderAccessItem(msgspec.Struct, frozen=True, kw_only=True):
-    """A person, key, device or link that can read or write in a folder.
-
-    Attributes:
-        key_id: Id of the key or device.
-        username: The user that it belongs to.
-        label: Its label.
-        is_device: Whether it is a device.
-        is_current: Whether it made this request.
-        may_write: Whether it can change anything in the folder.
-        expires_at: When this access ends.
-        folder: The folder that it was given: this one, or one above or inside it. Null if it has
-            other rules.
-        may_revoke: Whether the caller may revoke this access.
-        role: The role, if this is the share of a person. ``key_id`` is then that of the share.
-        through: What gives the access. For ``rules``, ``key_id`` is the id of the user.
-        may_read: Whether it can read anything in the folder.
-    """
-
-    key_id: UUID
-    username: str | None
-    label: str | None
-    is_device: bool
-    is_current: bool
-    may_write: bool
-    expires_at: int
-    folder: str | None
-    may_revoke: bool
-    role: Role | None = None
-    through: Through
-    may_read: bool
-
-
-class FolderAccess(msgspec.Struct, frozen=True):
-    """Those with access to a folder that the caller may see.
-
-    Attributes:
-        items: Oldest first. A device appears once for each grant that gives it access.
-        links: The public links.
-        is_complete: Whether the caller owns the folder, and therefore sees everyone.
-    """
-
-    items: list[FolderAccessItem]
-    links: list[FolderAccessItem]
-    is_complete: bool
 
 
 @routes.add(

@@ -78,6 +78,8 @@ from aeorsync.wire.invitations import (
     HelloReply,
     HelloRequest,
     InvitationGrant,
+    InvitationMade,
+    InvitationState,
     Invitee,
     RedeemReply,
     RedeemRequest,
@@ -128,49 +130,6 @@ class InvitationRequest(RequestBody, kw_only=True):
     is_new: bool | None = None
     is_admin: bool = False
     has_folder: bool = True
-
-
-class InvitationMade(msgspec.Struct, frozen=True):
-    """A newly created invitation.
-
-    Attributes:
-        code: The invitation code: a number and two words.
-        command: The command to run on the other machine.
-        path: The folder that it grants access to. Null for a node invitation.
-        url: The URL at which the other machine reaches this node.
-        expires_at: When the invitation expires if it is not used.
-        outside_command: The command to run in another network. Null if the node has no outside
-            address, if ``command`` already uses it, or if the request named an address.
-        link: The URL that uses the code in a browser. Null for a node invitation.
-        person: The person whom the code signs in, or null.
-        is_new: Whether this request has added that person. Null without ``person``.
-    """
-
-    code: str
-    command: str
-    path: str | None
-    url: str
-    expires_at: int
-    outside_command: str | None = None
-    link: str | None = None
-    person: str | None = None
-    is_new: bool | None = None
-
-
-class InvitationState(msgspec.Struct, frozen=True):
-    """The status of an invitation.
-
-    Attributes:
-        state: ``open``, ``used`` or ``ended``.
-        label: The name of the machine that used the code, and of its key. Null if it is unused.
-        key_id: Id of the key that was created. Null for a node.
-        tries_left: Number of further wrong attempts after which the code is invalidated.
-    """
-
-    state: str
-    label: str | None
-    key_id: UUID | None
-    tries_left: int
 
 
 @routes.add(

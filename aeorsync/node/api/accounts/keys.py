@@ -47,25 +47,13 @@ from aeorsync.node.api.accounts.bound_paths import followed_paths, read_bound_ru
 from aeorsync.node.api.accounts.key_visibility import manager_of, usernames, visible_folders
 from aeorsync.node.api.accounts.link_warnings import link_warnings
 from aeorsync.node.api.accounts.public_links import (
-    PublicLinkMade,
     as_public_link,
     is_link_path_hidden,
     link_base_url,
     link_item,
     new_link_reply,
 )
-from aeorsync.node.api.accounts.replies import (
-    AdminKeyMade,
-    KeyItem,
-    KeyMade,
-    KeyPatch,
-    KeyRequest,
-    KeyRevoked,
-    KeysReply,
-    KeyUpdated,
-    UserName,
-    UserNames,
-)
+from aeorsync.node.api.accounts.replies import AdminKeyMade, KeyPatch, KeyRequest
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.node.api.state.node import Caller, Node
@@ -83,7 +71,10 @@ from aeorsync.node.storage.access.accounts import key_not_found_error, new_key
 from aeorsync.node.storage.access.bound_rules import keep_bindings
 from aeorsync.node.storage.access.denial_marks import keep_marks
 from aeorsync.runtime import blocking
+from aeorsync.wire.keys import KeyItem, KeyMade, KeyRevoked, KeysReply, KeyUpdated
 from aeorsync.wire.limits import MAX_JSON
+from aeorsync.wire.public_links import PublicLinkMade
+from aeorsync.wire.users import UserName, UserNames
 
 WITH_DESCENDANTS_PARAMETER = Parameter(
     "with_made",

@@ -10,9 +10,10 @@ from typing import Final
 from aeorsync.core.labels import ROOT_NAME
 from aeorsync.core.paths import TreePath, is_inside
 from aeorsync.core.plurals import join_first
-from aeorsync.node.api.accounts.folder_access import FolderAccessItem, describe_access
+from aeorsync.node.api.accounts.folder_access import describe_access
 from aeorsync.node.api.accounts.key_visibility import manager_of
 from aeorsync.node.api.state.node import Caller, Node
+from aeorsync.wire.shares import FolderAccessItem
 
 _MAX_LISTED_NAMES: Final = 10
 

@@ -4,7 +4,6 @@ A password only ever creates a login. No other route accepts it, because apps wo
 """
 
 from typing import Annotated
-from uuid import UUID
 
 import msgspec
 
@@ -30,8 +29,8 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.wire import limits
 from aeorsync.wire.bodies import RequestBody
-from aeorsync.wire.devices import RevokedItem
 from aeorsync.wire.invitations import MAX_DEVICE_KEYS
+from aeorsync.wire.users import LoginMade, PasswordSet
 
 _log = get_logger(__name__)
 routes = Routes()
@@ -53,20 +52,6 @@ class LoginRequest(RequestBody, kw_only=True):
     device_keys: Annotated[tuple[str, ...], msgspec.Meta(max_length=MAX_DEVICE_KEYS)] = ()
 
 
-class LoginMade(msgspec.Struct, frozen=True, kw_only=True):
-    """A computer that is signed in.
-
-    Attributes:
-        key: The API key of the login. It has all shares of its person.
-        key_id: Id of the key, and of the device.
-        name: The name of the device.
-    """
-
-    key: str
-    key_id: UUID
-    name: str
-
-
 class PasswordRequest(RequestBody, kw_only=True):
     """A request to set the caller's password.
 
@@ -81,20 +66,6 @@ class PasswordRequest(RequestBody, kw_only=True):
     password: str
     current: str | None = None
     sign_out_others: bool = False
-
-
-class PasswordSet(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The result of setting a password.
-
-    Attributes:
-        signed_out: Number of other logins and app passwords that were revoked.
-        made: The links, keys and guests that ended with them, if any.
-        kept: The shares and other people's logins that were made on them and stay, if any.
-    """
-
-    signed_out: int
-    made: tuple[RevokedItem, ...] = ()
-    kept: tuple[RevokedItem, ...] = ()
 
 
 @routes.add(

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from aeorsync.core import paths
 from aeorsync.core.auth import devices, people
 from aeorsync.core.auth.access import NOTHING, Access, Op, outermost_paths
-from aeorsync.core.auth.api_keys import KeyRecord, LoginKind, access_within
+from aeorsync.core.auth.api_keys import KeyRecord, access_within
 from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.globs import literal_prefix
 from aeorsync.core.merge import decode_winner
@@ -39,35 +39,9 @@ from aeorsync.node.storage.commit.intent import Intent
 from aeorsync.node.storage.tree.snapshot_records import REPLACED
 from aeorsync.runtime import blocking, randomness
 from aeorsync.wire.sync import KeyedEntry
+from aeorsync.wire.users import CurrentPerson
 
 routes = Routes()
-
-
-class CurrentPerson(msgspec.Struct, frozen=True, kw_only=True):
-    """The person who is signed in.
-
-    Attributes:
-        name: The person's name. Null if the caller is no login.
-        login: ``person``, or ``app`` for an app password.
-        is_admin: Whether the caller is an administrator's login.
-        folder: The person's own folder, or null.
-        owned: The folders in which the caller may share with people.
-        shared: The outermost files and folders that the person has outside the own folder, and the
-            outermost editable ones. An administrator's ``/`` is not among them.
-        has_password: Whether the person has set a password.
-        needs_current_password: Whether this login must give the password to change it.
-        is_sso: Whether this login comes from single sign-on.
-    """
-
-    name: str | None = None
-    login: LoginKind | None = None
-    is_admin: bool = False
-    folder: str | None = None
-    owned: Sequence[str] = ()
-    shared: Sequence[str] = ()
-    has_password: bool = False
-    needs_current_password: bool = False
-    is_sso: bool = False
 
 
 class PersonItem(msgspec.Struct, frozen=True, kw_only=True):

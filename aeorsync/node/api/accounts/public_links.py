@@ -6,17 +6,13 @@ that created it.
 
 from contextlib import suppress
 from functools import partial
-from typing import Literal
-from uuid import UUID
 
-import msgspec
-from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from aeorsync.core import paths
 from aeorsync.core.auth import delegation, public_links
 from aeorsync.core.auth.access import Access, Op, not_found_error
-from aeorsync.core.auth.api_keys import KeyRecord, RuleList
+from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.people import MAX_PASSWORD_LENGTH
 from aeorsync.core.auth.public_links import DEFAULT_UPLOAD_BYTES, PublicLink
 from aeorsync.core.paths import ROOT, TreePath
@@ -36,8 +32,7 @@ from aeorsync.node.storage.tree.private_folders import is_private_part
 from aeorsync.node.storage.tree.views import View
 from aeorsync.runtime import blocking
 from aeorsync.wire.bodies import RequestBody
-
-LinkStatus = Literal["open", "resting", "ended"]
+from aeorsync.wire.public_links import LinkStatus, PublicLinkItem, PublicLinkMade
 
 
 class PublicLinkRequest(RequestBody, kw_only=True):
@@ -58,66 +53,6 @@ class PublicLinkRequest(RequestBody, kw_only=True):
     password: str | None = None
     downloads: int | None = None
     space: int | None = None
-
-
-class PublicLinkMade(msgspec.Struct, frozen=True, kw_only=True):
-    """A newly created public link.
-
-    Attributes:
-        key_id: Id of the key that represents the link.
-        url: URL of the link.
-        path: The shared path.
-        title: Title of the link's page.
-        hand_in: Whether this is an upload link.
-        label: Label of the key.
-        expires_at: When the link expires.
-        rules: The rules of the key, in order.
-        user_id: The owner of the link.
-        warnings: Warnings about who else can read uploaded files. Absent if there are none.
-    """
-
-    key_id: UUID
-    url: str
-    path: str
-    title: str
-    hand_in: bool
-    label: str | None
-    expires_at: int
-    rules: RuleList
-    user_id: UUID
-    created_at: int
-    warnings: tuple[str, ...] | UnsetType = UNSET
-
-
-class PublicLinkItem(msgspec.Struct, frozen=True, kw_only=True):
-    """A public link in a listing.
-
-    Attributes:
-        url: URL of the link. Null if the link predates the cluster's current signing key, if its
-            path is hidden from the caller, or if someone else made it in the caller's folder.
-        path: The shared path or upload folder. Empty if it is hidden from the caller.
-        title: Title of the link's page.
-        hand_in: Whether this is an upload link.
-        has_password: Whether the link requires a password.
-        most_downloads: Number of downloads after which the link expires. Null for no limit.
-        space: Maximum total size of uploads in bytes.
-        downloads: Number of downloads started, as far as the nodes have synced their counts.
-        handed_in: Number of files uploaded.
-        last_used_at: When the link was last used. Null if it was never used.
-        state: ``resting`` means that the shared entry is missing, or its creator cannot reach it.
-    """
-
-    url: str | None
-    path: str
-    title: str
-    hand_in: bool
-    has_password: bool
-    most_downloads: int | None
-    space: int
-    downloads: int
-    handed_in: int
-    last_used_at: int | None
-    state: LinkStatus
 
 
 def link_base_url(call: Call) -> str:

@@ -8,9 +8,8 @@ from uuid import UUID
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from aeorsync.core.auth.api_keys import LoginKind, RuleList
-from aeorsync.node.api.accounts.public_links import PublicLinkItem, PublicLinkRequest
-from aeorsync.node.api.web.replies import ListReply
+from aeorsync.core.auth.api_keys import RuleList
+from aeorsync.node.api.accounts.public_links import PublicLinkRequest
 from aeorsync.wire.bodies import RequestBody
 
 
@@ -62,28 +61,6 @@ class KeyPatch(RequestBody, kw_only=True):
     follow: tuple[str, ...] = ()
 
 
-class KeyMade(msgspec.Struct, frozen=True, kw_only=True):
-    """A newly created API key.
-
-    Attributes:
-        key: The full key. It is shown only once.
-        expires_at: When the key expires.
-        rules: The rules of the key, in order.
-        user_id: The user that the key belongs to.
-        warnings: Warnings about rules that may not grant what was intended. Absent if there are
-            none.
-    """
-
-    key_id: UUID
-    key: str
-    label: str | None
-    expires_at: int
-    rules: RuleList
-    user_id: UUID
-    created_at: int
-    warnings: tuple[str, ...] | UnsetType = UNSET
-
-
 class AdminKeyMade(msgspec.Struct, frozen=True, kw_only=True):
     """An API key newly created by an administrator.
 
@@ -107,88 +84,6 @@ class AdminKeyMade(msgspec.Struct, frozen=True, kw_only=True):
     expires_at: int
     rules: RuleList
     warnings: tuple[str, ...] | UnsetType = UNSET
-
-
-class KeyItem(msgspec.Struct, frozen=True, kw_only=True):
-    """An API key in a listing.
-
-    Attributes:
-        key_id: Id of the key.
-        user_id: The user that the key belongs to.
-        username: Name of the user, or null if the user was deleted.
-        created_at: When the key was created.
-        is_revoked: Whether the key is revoked, which is permanent.
-        expires_at: When the key expires.
-        label: Human-readable label.
-        rules: The rules of the key, in order.
-        bounds: Additional lists of rules, inherited from the key that created this key. Empty if
-            the caller's own key has rules.
-        made_by: The key that created this key. Null if there was none or the caller may not see
-            it.
-        is_current: Whether this is the key that made the request.
-        public_link: Details of the public link. Absent for ordinary keys.
-        is_device: True for the key of a device, and absent otherwise. Its ``rules`` summarize the
-            folders that the caller may see.
-        login: ``person`` for a signed-in device, ``app`` for an app password, and else absent.
-        follow: The paths whose rules follow a file or folder. Absent if there are none.
-    """
-
-    key_id: UUID
-    user_id: UUID
-    username: str | None
-    created_at: int
-    is_revoked: bool
-    expires_at: int
-    label: str | None
-    rules: RuleList
-    bounds: tuple[RuleList, ...]
-    made_by: UUID | None
-    is_current: bool
-    public_link: PublicLinkItem | UnsetType = UNSET
-    is_device: bool | UnsetType = UNSET
-    login: LoginKind | UnsetType = UNSET
-    follow: tuple[str, ...] | UnsetType = UNSET
-
-
-class KeysReply(ListReply, frozen=True):
-    """A list of API keys, oldest first."""
-
-    items: list[KeyItem]
-
-
-class KeyRevoked(msgspec.Struct, frozen=True):
-    """The result of revoking an API key.
-
-    Attributes:
-        others: Number of keys created with this key that were also revoked.
-    """
-
-    revoked: bool
-    key_id: UUID
-    others: int
-
-
-class KeyUpdated(msgspec.Struct, frozen=True, kw_only=True):
-    """An API key after an update."""
-
-    updated: bool
-    key_id: UUID
-    label: str | None
-    expires_at: int
-    rules: RuleList
-
-
-class UserName(msgspec.Struct, frozen=True):
-    """The id and name of a user."""
-
-    user_id: UUID
-    username: str
-
-
-class UserNames(ListReply, frozen=True):
-    """A list of user ids and names, oldest first."""
-
-    items: list[UserName]
 
 
 class UserRequest(RequestBody, kw_only=True):
@@ -231,46 +126,6 @@ class UserPatch(RequestBody, kw_only=True):
     is_active: bool | UnsetType = UNSET
     follow: tuple[str, ...] = ()
     hide: tuple[str, ...] = ()
-
-
-class UserReply(msgspec.Struct, frozen=True, kw_only=True):
-    """A user.
-
-    Attributes:
-        user_id: Permanent id of the user.
-        username: Name of the user.
-        email: Email address, for information only. No mail is sent to it.
-        tags: Free-form tags for people and programs.
-        rules: Rules that limit all of the user's keys.
-        bounds: Additional lists of rules, from ``hide`` or from concurrent changes. Setting
-            ``rules`` again clears them.
-        is_active: Whether the user's keys are accepted.
-        created_at: When the user was created.
-        updated_at: When the user was last changed.
-        is_duplicate: Whether an older user has the same name, because two nodes assigned it
-            concurrently.
-        follow: The paths whose rules follow a file or folder. Absent if there are none.
-        reduced: The granted paths in which this change took permissions away. Absent if none.
-    """
-
-    user_id: UUID
-    username: str
-    email: str | None
-    tags: tuple[str, ...]
-    rules: RuleList
-    bounds: tuple[RuleList, ...]
-    is_active: bool
-    created_at: int
-    updated_at: int
-    is_duplicate: bool
-    follow: tuple[str, ...] | UnsetType = UNSET
-    reduced: list[str] | UnsetType = UNSET
-
-
-class UsersReply(ListReply, frozen=True):
-    """A list of users, oldest first."""
-
-    items: list[UserReply]
 
 
 class UserDeleted(msgspec.Struct, frozen=True):

@@ -20,7 +20,7 @@ from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import UserRecord, suggest_username
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, ConflictError, DeniedError, NotFoundError
-from aeorsync.node.api.accounts.folder_access import FolderAccessItem, describe_access
+from aeorsync.node.api.accounts.folder_access import describe_access
 from aeorsync.node.api.accounts.key_visibility import manager_of, usernames
 from aeorsync.node.api.accounts.people import (
     find_people,
@@ -44,6 +44,7 @@ from aeorsync.node.storage.access.reach import reach_of, route_of
 from aeorsync.node.storage.tree import items
 from aeorsync.runtime import blocking
 from aeorsync.wire.bodies import RequestBody
+from aeorsync.wire.shares import FolderAccessItem, ShareEnded, ShareItem, SharesReply
 
 _EVERYONE: Final = UserRecord(user_id=ROOT, username=EVERYONE, created_at=0, updated_at=0)
 _OWNERSHIP_DENIED: Final = "only an administrator decides who owns a folder; nothing was changed"
@@ -73,64 +74,6 @@ class ShareRequest(RequestBody, kw_only=True):
         Annotated[int, msgspec.Meta(ge=1, le=delegation.MAX_DAYS)] | UnsetType | None
     ) = UNSET
     with_history: bool = False
-
-
-class ShareItem(msgspec.Struct, frozen=True, kw_only=True):
-    """A file or folder that a person has.
-
-    Attributes:
-        path: Its current path.
-        person: The name of the person.
-        role: What the person may do.
-        expires_at: When the share ends.
-        is_suspended: Whether another file or folder has taken its place.
-        may_end: Whether the caller may end the share.
-        is_missing: Whether the file or folder was deleted.
-        is_blocked: Whether it allows nothing now, such as for a disabled person.
-        others: After sharing, the number of links, keys and guests that a lower role has ended.
-        is_from_group: Whether a group of the single sign-on provider gives the share.
-        other_access: After sharing, the person's other ways to reach these files.
-        owner: In a list, the person who owns the nearest folder around the path, if any.
-    """
-
-    path: str
-    person: str
-    role: Role
-    expires_at: int
-    is_suspended: bool = False
-    may_end: bool = True
-    is_missing: bool = False
-    is_blocked: bool = False
-    others: int = 0
-    is_from_group: bool = False
-    other_access: Sequence[FolderAccessItem] = ()
-    owner: str | None = None
-
-
-class SharesReply(msgspec.Struct, frozen=True):
-    """The shares that the caller may see, ordered by path and person."""
-
-    items: list[ShareItem]
-
-
-class ShareEnded(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of ending a share.
-
-    Attributes:
-        path: The path that was shared.
-        person: The name of the person.
-        others: Number of links, keys and guests that were made with the share, and ended too.
-        remaining: The paths of ``other_access``.
-        other_access: How the person, or their links, keys and guests, still reach these files.
-        is_from_group: Whether the person's next single sign-on can bring the share back.
-    """
-
-    path: str
-    person: str
-    others: int
-    remaining: list[str]
-    other_access: list[FolderAccessItem]
-    is_from_group: bool
 
 
 @routes.add(

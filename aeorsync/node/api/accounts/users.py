@@ -32,13 +32,7 @@ from aeorsync.errors import (
 from aeorsync.node.api.accounts.bound_paths import followed_paths, read_bound_rules
 from aeorsync.node.api.accounts.device_revocation import describe_ending
 from aeorsync.node.api.accounts.keys import uuid_path_parameter
-from aeorsync.node.api.accounts.replies import (
-    UserDeleted,
-    UserPatch,
-    UserReply,
-    UserRequest,
-    UsersReply,
-)
+from aeorsync.node.api.accounts.replies import UserDeleted, UserPatch, UserRequest
 from aeorsync.node.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.node.api.state.node import Caller, Node
 from aeorsync.node.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
@@ -47,6 +41,7 @@ from aeorsync.node.storage.access.denial_marks import keep_marks
 from aeorsync.node.storage.access.users import user_not_found_error
 from aeorsync.runtime import blocking, randomness
 from aeorsync.wire.devices import Ending
+from aeorsync.wire.users import UserReply, UsersReply
 
 routes = Routes()
 

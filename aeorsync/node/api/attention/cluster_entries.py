@@ -33,11 +33,11 @@ from aeorsync.node.api.cluster.peers import describe_peers
 from aeorsync.node.api.cluster.rejections import list_rejections
 from aeorsync.node.api.state.copies import CopyCount, counts_copies, view_cluster
 from aeorsync.node.api.state.node import Node
-from aeorsync.node.cluster.peers.records import PeerState
 from aeorsync.node.cluster.safety.tally import SETTLE_S
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import command_line, quote_posix
 from aeorsync.wire.attention import LONG_OFFLINE_MS, AttentionItem, explain_old_key
+from aeorsync.wire.peer_states import PeerState
 
 _MIN_OFFLINE_MS: Final = HOUR_MS
 """After a power failure, a peer may merely be starting later than this node."""

@@ -2,12 +2,11 @@
 
 from typing import Literal
 
-import msgspec
-
 from aeorsync.errors import ConflictError
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.wire.bodies import RequestBody
+from aeorsync.wire.members import AbsenceReply
 
 routes = Routes()
 
@@ -20,16 +19,6 @@ class AbsenceRequest(RequestBody):
     """
 
     files: Literal["delete", "keep"]
-
-
-class AbsenceReply(msgspec.Struct, frozen=True):
-    """The result of the decision.
-
-    Attributes:
-        deleted: Number of files deleted on this node. Each can be restored.
-    """
-
-    deleted: int
 
 
 @routes.add(

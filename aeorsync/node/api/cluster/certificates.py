@@ -3,7 +3,6 @@
 ``/system/authority.pem`` serves the CA certificate to clients that do not trust the cluster yet.
 """
 
-import msgspec
 from starlette.responses import Response
 
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
@@ -21,47 +20,14 @@ from aeorsync.node.api.web.endpoint import (
     Routes,
     json_response,
 )
-from aeorsync.node.api.web.replies import ListReply
 from aeorsync.remote.ca_bootstrap import CA_CERTIFICATE_PATH
 from aeorsync.runtime import blocking
+from aeorsync.wire.members import CertificatesReply, CertificateState
 
 CA_MEDIA_TYPE = "application/x-x509-ca-cert"
 """Browsers offer to install a certificate with this media type."""
 
 routes = Routes()
-
-
-class CertificateState(msgspec.Struct, frozen=True, kw_only=True):
-    """The certificate of a member. Times are milliseconds since the Unix epoch.
-
-    Attributes:
-        node_id: Id of the member.
-        is_self: Whether the member is the responding node.
-        name: Name of the member, or null if unknown.
-        serial: Serial number in hex. Null if the member has presented no certificate since this
-            node started.
-        signed_at: When the certificate was signed, or null if unknown.
-        revoked_at: When the certificate was revoked, or null if it was not.
-    """
-
-    node_id: int
-    is_self: bool
-    name: str | None
-    serial: str | None
-    signed_at: int | None
-    revoked_at: int | None
-
-
-class CertificatesReply(ListReply, frozen=True):
-    """The certificates of all members, sorted by node id.
-
-    Attributes:
-        fingerprint: SHA-256 of the cluster's CA certificate, which signed them.
-        items: One item for each member that has not been removed.
-    """
-
-    fingerprint: str
-    items: list[CertificateState]
 
 
 @routes.add("GET", CA_CERTIFICATE_PATH, access=Audience.OPEN, media=(CA_MEDIA_TYPE,))

@@ -19,10 +19,10 @@ from aeorsync.node.api.web.endpoint import (
     json_response,
 )
 from aeorsync.node.cluster.acknowledgements.voters import lists_digest
-from aeorsync.node.cluster.on_demand import TriggerReport
 from aeorsync.node.cluster.peers.sync_stats import CycleStopped
 from aeorsync.runtime import blocking
 from aeorsync.wire.headers import FROM_HEADER
+from aeorsync.wire.peer_states import TriggerReport
 from aeorsync.wire.peers import CycleReports, CycleReportsReply
 
 _DIRECTIONS = ("pull", "push")

@@ -10,8 +10,6 @@ from contextlib import suppress
 from heapq import merge
 from typing import Final
 
-import msgspec
-
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.versions import Version, decode_entry
@@ -22,38 +20,12 @@ from aeorsync.node.api.request.paging import PAGING_PARAMETERS, Paging
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.node.cluster.feed import key_matches_filter
+from aeorsync.wire.policies import DivergedPath, DivergedReply
 from aeorsync.wire.sync import ClientVersion, VersionStatusReply
 
 _PAGE_SIZE: Final = 1000
 
 routes = Routes()
-
-
-class DivergedPath(msgspec.Struct, frozen=True):
-    """A path whose state on this node exists on no other node.
-
-    Attributes:
-        path: The path.
-        deleted: Whether the path was deleted on this node.
-        updated_at: When it was changed, in milliseconds since the Unix epoch.
-    """
-
-    path: str
-    deleted: bool
-    updated_at: int
-
-
-class DivergedReply(msgspec.Struct, frozen=True):
-    """A page of local changes that are not replicated, sorted by path.
-
-    Attributes:
-        more: Whether there may be more after ``next``.
-        next: Cursor for the next page, or null on the last page.
-    """
-
-    items: list[DivergedPath]
-    more: bool = False
-    next: str | None = None
 
 
 @routes.add("GET", "/sync/diverged", parameters=PAGING_PARAMETERS)

@@ -12,7 +12,6 @@ import msgspec
 from aeorsync.core.paths import from_key, is_system
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.replication.knowledge import Ack
-from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import (
     ConflictError,
     LongOfflineError,
@@ -23,78 +22,17 @@ from aeorsync.node.api.request.credentials import caller_node_id, parse_id
 from aeorsync.node.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
-from aeorsync.node.api.web.replies import ListReply
 from aeorsync.node.cluster.acknowledgements.guarantees import PeerLag
-from aeorsync.node.cluster.peers.records import PeerState
 from aeorsync.node.cluster.peers.scope import ALL_PATHS, PeerScope
 from aeorsync.node.storage.records.members import Members, Membership
 from aeorsync.node.storage.records.node_metadata import NodeMetadata
 from aeorsync.node.storage.records.roles import DEFAULT_ROLE, Role
 from aeorsync.runtime import blocking
 from aeorsync.wire.headers import COMPARE_ONLY_HEADER
+from aeorsync.wire.members import MembersReply, MemberState
+from aeorsync.wire.peer_states import PeerState
 
 routes = Routes()
-
-
-class MemberState(msgspec.Struct, frozen=True, kw_only=True):
-    """A member of the cluster. Times are milliseconds since the Unix epoch.
-
-    Attributes:
-        node_id: Id of the node.
-        is_self: Whether it is the responding node.
-        address: Base URL of the peer connection to the node. Null without a connection.
-        label: The label that a user gave to the peer connection on the responding node.
-        name: Name of the node, disambiguated from members with the same name. Null if unknown.
-        presence: ``active``, ``suspected``, ``failed`` or ``removed``. Null without a peer
-            connection.
-        phi: Failure detector value; see `PeerState`. Null without a peer connection.
-        joined_at: When the node first became known.
-        removed_at: When the node was permanently removed, or null if it was not.
-        acknowledged_at: When the node last announced its knowledge to all others. Null if it never
-            has.
-        addresses: The base URLs that the node advertises, best first.
-        version: Software version of the node, or null if unknown.
-        zone: The configured zone of the node, or null if it has none.
-        topology: ``mesh`` if the node connects to all other mesh members, or ``explicit`` if its
-            peer connections are configured manually. Null if unknown.
-        is_linked: Whether the responding node has a peer connection to it.
-        replica_only: Whether the node receives files from other nodes but sends none.
-        reject_local_writes: Whether the node rejects all file changes from clients.
-        leaving: Whether the node is leaving the cluster, in which case it also rejects them.
-        queue_size: Number of the responding node's changes that it has not acknowledged, up to
-            10,000. Null if it has not reported its progress.
-        lag_ms: Age of the oldest unacknowledged change in milliseconds. Null like ``queue_size``.
-        waiting_paths: The files and folders with changes that it has not received yet, including
-            those in transit. It reports them only during a slow transfer from the responding node.
-    """
-
-    node_id: int
-    is_self: bool
-    address: str | None
-    label: str | None
-    joined_at: int
-    removed_at: int | None
-    acknowledged_at: int | None
-    name: str | None
-    addresses: tuple[str, ...]
-    version: str | None
-    zone: str | None
-    topology: Topology | None
-    is_linked: bool
-    presence: Presence | None
-    phi: float | None
-    replica_only: bool
-    reject_local_writes: bool
-    leaving: bool
-    queue_size: int | None
-    lag_ms: int | None
-    waiting_paths: tuple[str, ...] = ()
-
-
-class MembersReply(ListReply, frozen=True):
-    """All members, including removed ones, sorted by node id."""
-
-    items: list[MemberState]
 
 
 @routes.add("GET", "/sync/members", parameters=PAGING_PARAMETERS)

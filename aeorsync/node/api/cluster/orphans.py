@@ -1,7 +1,5 @@
 """``GET /sync/members/{node_id}/orphans``: reports the effects of removing a node."""
 
-import msgspec
-
 from aeorsync.errors import NotFoundError
 from aeorsync.node.api.cluster.node_reports import refresh_reports
 from aeorsync.node.api.cluster.placement import progress_of_all_nodes
@@ -9,27 +7,12 @@ from aeorsync.node.api.request import permissions
 from aeorsync.node.api.request.credentials import parse_id
 from aeorsync.node.api.state.copies import view_cluster
 from aeorsync.node.api.web.endpoint import Call, Json, Routes, json_response
-from aeorsync.node.cluster.members.leave import Orphans, describe_orphans, find_orphans
+from aeorsync.node.cluster.members.leave import describe_orphans, find_orphans
 from aeorsync.node.cluster.safety.verdict import ClusterView
 from aeorsync.runtime import blocking
+from aeorsync.wire.members import OrphansReply
 
 routes = Routes()
-
-
-class OrphansReply(msgspec.Struct, frozen=True):
-    """The items that would be orphaned if a node left or was removed.
-
-    Attributes:
-        orphans: The orphaned items.
-        lacking: Number of files that other nodes should store but have not fetched yet. The node
-            may have the only copy of them.
-        lines: The same information as human-readable sentences, and a warning if the node may have
-            unsent files. Empty if nothing is orphaned.
-    """
-
-    orphans: Orphans
-    lacking: int
-    lines: list[str]
 
 
 @routes.add("GET", "/sync/members/{node_id}/orphans", errors=(NotFoundError,))

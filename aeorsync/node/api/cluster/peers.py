@@ -30,11 +30,11 @@ from aeorsync.node.api.web.endpoint import (
     flag_parameter,
     json_response,
 )
-from aeorsync.node.api.web.replies import ListReply
-from aeorsync.node.cluster.peers.records import PeerConnectionRemoval, PeerState
+from aeorsync.node.cluster.peers.records import PeerConnectionRemoval
 from aeorsync.runtime import blocking
 from aeorsync.wire.brief import BriefClock
 from aeorsync.wire.headers import CALLER_URL_HEADER
+from aeorsync.wire.peer_states import PeersReply, PeerState, RemovedReply
 from aeorsync.wire.peers import (
     ClockReply,
     ClockRequest,
@@ -49,28 +49,6 @@ from aeorsync.wire.peers import (
 _NODE_ID = re.compile(r"[0-9]{1,20}\Z")
 
 routes = Routes()
-
-
-class PeersReply(ListReply, frozen=True):
-    """The peer connections of this node, oldest first."""
-
-    items: list[PeerState]
-
-
-class RemovedReply(msgspec.Struct, frozen=True):
-    """The result of removing a peer connection.
-
-    Attributes:
-        removed: Always true.
-        node_id: Id of the peer.
-        peer_told: Whether the peer has also removed its connection to this node.
-        reason: The reason why the peer could not be notified.
-    """
-
-    removed: bool
-    node_id: int
-    peer_told: bool
-    reason: str | None
 
 
 @routes.add("GET", "/sync/peers", parameters=PAGING_PARAMETERS)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from aeorsync.core.dicts import group_pairs
 from aeorsync.core.paths import ROOT, TreePath, parse
 from aeorsync.core.placement import PARTITIONS, partition_of
-from aeorsync.core.policies import Copies, to_glob
+from aeorsync.core.policies import to_glob
 from aeorsync.errors import AeorError, ConflictError, CorruptError, NotFoundError
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.request.paging import PAGING_PARAMETERS, list_response
@@ -27,14 +27,20 @@ from aeorsync.node.api.web.endpoint import (
     json_response,
     text_parameter,
 )
-from aeorsync.node.api.web.replies import ListReply
 from aeorsync.node.cluster.connections.peer_connection import (
     PeerConnection,
 )
-from aeorsync.node.cluster.placement.departure import LeavingState
-from aeorsync.node.cluster.placement.rebalancer import Moves
 from aeorsync.node.storage.records.placement import EVERYWHERE, Placement, PlacementRule
 from aeorsync.runtime import blocking
+from aeorsync.wire.members import LeavingState
+from aeorsync.wire.placement import (
+    FolderPlacement,
+    NodeShare,
+    NodeWork,
+    PartitionState,
+    PlacementReply,
+    WorkReply,
+)
 
 _PEER_TIMEOUT_S: Final = 3.0
 """Timeout for other nodes, in seconds."""
@@ -63,99 +69,6 @@ async def cancel_leaving(call: Call) -> Json[LeavingState]:
     permissions.reject_peer(call, "cannot cancel a node's departure")
     await call.node.member.departure.cancel(call.intent)
     return json_response(call.node.member.departure.state)
-
-
-class PartitionState(msgspec.Struct, frozen=True):
-    """The nodes that store the files of one partition.
-
-    Attributes:
-        partition: The partition number, from 0 to 270. A file's path determines its partition.
-        owner: The first holder, or null if no node participates.
-        holders: Ids of the nodes that store the partition.
-    """
-
-    partition: int
-    owner: int | None
-    holders: list[int]
-
-
-class NodeShare(msgspec.Struct, frozen=True):
-    """The partitions that one node stores.
-
-    Attributes:
-        node_id: Id of the node.
-        name: Name of the node, or null if unknown.
-        copies: Number of partitions that it holds.
-        owned: Number of those partitions that it owns.
-    """
-
-    node_id: int
-    name: str | None
-    copies: int
-    owned: int
-
-
-class FolderPlacement(msgspec.Struct, frozen=True):
-    """The placement of files in the folders with the same ``copies`` and ``zones``.
-
-    Attributes:
-        folders: The folders, in the form ``/photos/**``.
-        copies: Number of nodes that store each file, or ``all``.
-        zones: The zones of those nodes. Empty for all zones.
-        digest: A digest that is equal on two nodes if they agree on the holders.
-        nodes: The participating nodes.
-        partitions: All partitions, or only that of the requested path.
-    """
-
-    folders: list[str]
-    copies: Copies
-    zones: list[str]
-    digest: str
-    nodes: list[NodeShare]
-    partitions: list[PartitionState]
-
-
-class PlacementReply(ListReply, frozen=True):
-    """The placement of file content. There are at most 101 items.
-
-    Attributes:
-        moves: The data that the responding node still has to fetch, and the data that it may drop.
-        failed: Ids of the nodes that have been offline for so long that others store their copies.
-        leaving: Ids of the nodes that are leaving the cluster.
-        complete: Ids of the nodes that store everything, because their peer connections are
-            configured manually.
-        is_here: Whether the responding node has all data of the requested file. Null if no file
-            was requested or it does not exist.
-        full: Ids of the nodes that have been full for so long that others also store their copies.
-    """
-
-    items: list[FolderPlacement]
-    moves: Moves
-    failed: list[int]
-    leaving: list[int]
-    complete: list[int]
-    is_here: bool | None = None
-    full: list[int] = msgspec.field(default_factory=list)
-
-
-class NodeWork(msgspec.Struct, frozen=True):
-    """The placement progress of one node.
-
-    Attributes:
-        node_id: Id of the node.
-        moves: The data that it still has to fetch, and the data that it may drop.
-        leaving: Whether it is leaving, and its progress.
-    """
-
-    node_id: int
-    moves: Moves
-    leaving: LeavingState
-
-
-class WorkReply(msgspec.Struct, frozen=True):
-    """The progress of all reachable nodes that support placement, the responding node first."""
-
-    items: list[NodeWork]
 
 
 @routes.add(

@@ -4,14 +4,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from typing import Final, NamedTuple
 
-import msgspec
 from msgspec import UNSET, UnsetType
 
 from aeorsync.core.durations import duration_text, parse_duration
 from aeorsync.core.plurals import join_first
 from aeorsync.core.policies import (
     Conflicts,
-    Copies,
     Policy,
     PolicyTable,
     conflict_policy_named,
@@ -35,11 +33,11 @@ from aeorsync.node.api.web.endpoint import (
     json_response,
     text_parameter,
 )
-from aeorsync.node.api.web.replies import ListReply
 from aeorsync.node.cluster.placement.reachability import find_unreachable_sources
 from aeorsync.node.cluster.safety.table import has_connection
 from aeorsync.runtime import blocking
 from aeorsync.wire.bodies import RequestBody
+from aeorsync.wire.policies import PoliciesReply, PolicyRemoved, PolicyState
 
 _ONE_COPY_WARNING: Final = (
     "each file in this folder is stored on one node only: if that node's disk fails, the "
@@ -86,52 +84,6 @@ class PolicyRequest(RequestBody):
     copies: int | str | UnsetType | None = UNSET
     zones: list[str] | UnsetType | None = UNSET
     keep_versions: str | UnsetType | None = UNSET
-
-
-class PolicyState(msgspec.Struct, frozen=True):
-    """A folder's policy. For each field, the nearest folder that sets it applies.
-
-    Attributes:
-        path: The folder, in the form ``/photos/**``.
-        consistency: The consistency level of writes. Null if not set.
-        conflicts: ``keep``, ``merge`` or ``newest``. Null if not set.
-        writers: Ids of the nodes that may change files in the folder, or empty for all nodes. Null
-            if not set.
-        writer_names: Names of those nodes, or their ids as text. Null if not set.
-        copies: Number of nodes that store the content of each file, or ``all``. Null if not set.
-        zones: The zones of those nodes, or empty for all zones. Null if not set.
-        warnings: Warnings about settings that could lose files.
-        keep_versions: How long replaced versions are retained. Null if not set.
-    """
-
-    path: str
-    consistency: str | None
-    conflicts: Conflicts | None
-    writers: list[int] | None
-    writer_names: list[str] | None
-    copies: Copies | None
-    zones: list[str] | None
-    warnings: list[str]
-    keep_versions: str | None = None
-
-
-class PoliciesReply(ListReply, frozen=True):
-    """The policies of all folders, sorted by path.
-
-    Attributes:
-        unreadable: Number of policy records that this node cannot read. Their previous settings
-            still apply.
-    """
-
-    items: list[PolicyState]
-    unreadable: int = 0
-
-
-class PolicyRemoved(msgspec.Struct, frozen=True):
-    """The result of removing a folder's policy. The policies of its parents now apply."""
-
-    removed: bool
-    path: str
 
 
 @routes.add("GET", "/sync/policies", parameters=PAGING_PARAMETERS)

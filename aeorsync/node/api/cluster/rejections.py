@@ -12,8 +12,6 @@ is not listed, because no cycle can show that the cause has ended.
 from collections.abc import Sequence
 from typing import Final
 
-import msgspec
-
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.node.api.cluster.peers import describe_peers
 from aeorsync.node.api.state.node import Node
@@ -21,25 +19,11 @@ from aeorsync.node.cluster.connections.peer_connection import PeerConnection
 from aeorsync.runtime import blocking
 from aeorsync.wire import limits
 from aeorsync.wire.file_limit import format_limit
+from aeorsync.wire.peer_states import PeerRejection
 
 _MAX_NAMED_FILES: Final = 5
 _TOO_LARGE_REASON: Final = "the file is larger than"
 """How every release begins its reason for rejecting a file because of its size."""
-
-
-class PeerRejection(msgspec.Struct, frozen=True):
-    """Changes that do not get from this node to a peer, or from the peer to this node.
-
-    Attributes:
-        node_id: Id of the peer.
-        cause: ``rejected-here``, ``rejected-by-peer``, or ``omitted`` if files are too large for
-            an AeorDB node.
-        text: Which changes are affected, and what to do.
-    """
-
-    node_id: int
-    cause: str
-    text: str
 
 
 async def list_rejections(node: Node) -> list[PeerRejection]:

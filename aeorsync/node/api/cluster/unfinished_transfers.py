@@ -7,10 +7,10 @@ report, so a transfer that began in the last few seconds may not be in it yet.
 
 from aeorsync.errors import AeorError
 from aeorsync.node.api.state.node import Node
-from aeorsync.node.cluster.peers.records import PeerState
 from aeorsync.node.storage.backup.destination import UNFINISHED_SENDERS
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
+from aeorsync.wire.peer_states import PeerState
 
 _log = get_logger(__name__)
 

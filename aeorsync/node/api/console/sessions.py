@@ -20,7 +20,7 @@ from aeorsync.node.api.accounts.invitations import redeem_code
 from aeorsync.node.api.accounts.logins import require_valid_key, verify_login_key
 from aeorsync.node.api.accounts.new_devices import Machine
 from aeorsync.node.api.accounts.passwords import sign_in_with_password
-from aeorsync.node.api.accounts.people import CurrentPerson, describe_person
+from aeorsync.node.api.accounts.people import describe_person
 from aeorsync.node.api.request.authenticator import ANONYMOUS
 from aeorsync.node.api.request.credentials import base_url, format_cookie
 from aeorsync.node.api.state.node import Caller
@@ -37,6 +37,7 @@ from aeorsync.node.storage.access.accounts import Accounts
 from aeorsync.runtime import blocking
 from aeorsync.wire import limits
 from aeorsync.wire.bodies import RequestBody
+from aeorsync.wire.users import CurrentPerson
 
 SET_COOKIE_HEADER = text_header("Set-Cookie", "Sets or clears the session cookie.")
 routes = Routes()

@@ -6,8 +6,6 @@ requests a link with the stored key, and a node prints a link when it first star
 
 from uuid import UUID
 
-import msgspec
-
 from aeorsync.node.api.address_list import url_for_other_machines
 from aeorsync.node.api.console.pages import CONSOLE_PREFIX
 from aeorsync.node.api.request.credentials import base_url
@@ -15,22 +13,9 @@ from aeorsync.node.api.state.node import Node
 from aeorsync.node.api.state.sign_in_links import LIFETIME_S
 from aeorsync.node.api.web.endpoint import NO_STORE, Audience, Call, Json, Routes, json_response
 from aeorsync.runtime import blocking
+from aeorsync.wire.users import SignInLink
 
 routes = Routes()
-
-
-class SignInLink(msgspec.Struct, frozen=True):
-    """A link that signs a browser in to the console.
-
-    Attributes:
-        url: The single-use link. If there is no key to sign in with, the plain console URL.
-        expires_at: When the link expires.
-        node_url: The base URL at which other machines can use the link.
-    """
-
-    url: str
-    expires_at: int
-    node_url: str
 
 
 @routes.add("POST", "/console/links", access=Audience.USER, status=201)

@@ -52,13 +52,13 @@ from aeorsync.node.api.web.endpoint import (
     walk_response,
 )
 from aeorsync.node.api.web.sse import EVENT_STREAM_TYPE, KEEPALIVE_HEADER
-from aeorsync.node.cluster.peers.records import PeerState
 from aeorsync.node.search.finder import SEARCH_FIELDS, SearchFields
 from aeorsync.node.search.service import SearchService
 from aeorsync.node.search.words import MAX_QUERY_CHARS, parse_query
 from aeorsync.node.storage.tree.private_folders import private_root
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
+from aeorsync.wire.peer_states import PeerState
 from aeorsync.wire.responses import UnsearchedNode
 
 PEER_TIMEOUT_S: Final = 5.0

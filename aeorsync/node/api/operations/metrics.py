@@ -27,9 +27,10 @@ from aeorsync.node.api.web.query import Query
 from aeorsync.node.cluster.acknowledgements.guarantees import PeerLag
 from aeorsync.node.cluster.member import Member
 from aeorsync.node.cluster.peers.lag import SyncHealth, sync_health
-from aeorsync.node.cluster.peers.records import PeerState, is_valid_id
+from aeorsync.node.cluster.peers.records import is_valid_id
 from aeorsync.node.storage.records.sync_history import DIRECTIONS, MAX_LIMIT, STATUSES, CycleRow
 from aeorsync.runtime import blocking
+from aeorsync.wire.peer_states import PeerState
 
 DEFAULT_LIMIT: Final = 100
 _NUMBER: Final = re.compile(r"[0-9]{1,19}\Z", re.ASCII)

@@ -22,17 +22,16 @@ from aeorsync import __version__
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.replication.peer_state import ConnectionState
 from aeorsync.node.api.attention.troubles import cause_of, node_of
-from aeorsync.node.api.state.backups import BackupStatus
 from aeorsync.node.api.state.counters import Counters, ScrapeValues
 from aeorsync.node.cluster.peers.lag import lag_ms
 from aeorsync.node.cluster.peers.sync_stats import CycleTotals
-from aeorsync.node.cluster.placement.rebalancer import Moves
-from aeorsync.node.search.service import SearchState
 from aeorsync.node.storage.records.sync_history import DIRECTIONS, STATUSES
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.store.base import StoreSizes
 from aeorsync.runtime.clock import WallClock
+from aeorsync.wire.placement import Moves
 from aeorsync.wire.safety import SafetyReply
+from aeorsync.wire.status import BackupStatus, SearchState
 
 _CYCLE_RESULTS: Final = tuple(status for status in STATUSES if status != "running")
 

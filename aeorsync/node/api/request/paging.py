@@ -27,8 +27,8 @@ from aeorsync.node.api.web.endpoint import (
     text_parameter,
 )
 from aeorsync.node.api.web.query import Query
-from aeorsync.node.api.web.replies import ListReply
 from aeorsync.node.storage.tree.views import View
+from aeorsync.wire.bodies import ListReply
 from aeorsync.wire.limits import MAX_PAGE
 
 DEFAULT_PAGE_SIZE: Final = 1000

@@ -24,13 +24,12 @@ from aeorsync.node.api.web.endpoint import (
     Routes,
     json_response,
 )
-from aeorsync.node.api.web.replies import ListReply
 from aeorsync.node.storage.commit.draft import Draft
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.snapshots import snapshots
 from aeorsync.node.storage.snapshots.snapshots import Fork
 from aeorsync.runtime import blocking
-from aeorsync.wire.bodies import RequestBody
+from aeorsync.wire.bodies import ListReply, RequestBody
 from aeorsync.wire.responses import PromoteResult
 
 routes = Routes()

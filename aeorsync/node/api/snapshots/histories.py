@@ -1,7 +1,6 @@
 """`/versions/history/{path}`: lists the version history of a path across snapshots."""
 
-import msgspec
-from msgspec import UNSET, UnsetType
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from aeorsync.core.auth.access import Op
@@ -28,92 +27,14 @@ from aeorsync.node.storage.snapshots.history import History, HistoryStep, histor
 from aeorsync.node.storage.text_merges import is_merge_result, merged_sides
 from aeorsync.node.storage.tree.snapshot_records import Snapshot
 from aeorsync.runtime import blocking
-from aeorsync.wire.conflicts import Author, RetainedVersion
+from aeorsync.wire.conflicts import RetainedVersion
+from aeorsync.wire.snapshots import EarlierPath, HistoryReply, HistoryRow
 
 _DEFAULT_LIMIT, _MAX_LIMIT = 200, 1000
 _END_CURSOR = "-"
 """The cursor that marks the end. All other cursors start with a digit or a letter."""
 
 routes = Routes()
-
-
-class HistoryRow(msgspec.Struct, frozen=True):
-    """One change in the history of a path.
-
-    Attributes:
-        id: Id of the first snapshot with this state. For the current state, the current root hash.
-        snapshot: Name of that snapshot, or its id for a key that cannot read the root. ``HEAD``
-            for the current state.
-        timestamp: When that snapshot was taken. For the current state, when it was written.
-        change_type: ``added``, ``modified`` or ``deleted``.
-        entry_type: 2 for a file, 3 for a folder, 8 for a symlink.
-        conflict: Whether the path had an unresolved conflict.
-        size: Size of a file in bytes. Absent for a deletion and for a folder.
-        content_hash: BLAKE3-256 of the file's content.
-        content_type: Media type of the file.
-        hash: Identity hash of the path, media type and chunks.
-        version: Id of the version, for use with ``?version=``. Absent for a deletion.
-        updated_at: When the version was accepted. Absent for a deletion.
-        stamp: Hybrid logical clock timestamp of the version. Absent for a deletion.
-        node_id: The node that accepted the version. Absent for a deletion.
-        node_name: Name of that node. Null if unknown, absent for a deletion.
-        author: Who wrote the version. Null if unknown, absent for a deletion.
-        is_merge: True if the version is the merge of a conflict. Otherwise absent.
-    """
-
-    id: str
-    snapshot: str
-    timestamp: int
-    change_type: str
-    entry_type: int
-    conflict: bool
-    size: int | UnsetType = UNSET
-    content_hash: str | UnsetType = UNSET
-    content_type: str | UnsetType = UNSET
-    hash: str | UnsetType = UNSET
-    version: str | UnsetType = UNSET
-    updated_at: int | UnsetType = UNSET
-    stamp: int | UnsetType = UNSET
-    node_id: int | UnsetType = UNSET
-    node_name: str | UnsetType | None = UNSET
-    author: Author | UnsetType | None = UNSET
-    is_merge: bool | UnsetType = UNSET
-
-
-class EarlierPath(msgspec.Struct, frozen=True):
-    """A former path of a file or folder.
-
-    Attributes:
-        path: The path, with its leading slash.
-        moved_at: When the entry was moved from that path, in milliseconds since the Unix epoch.
-    """
-
-    path: str
-    moved_at: int
-
-
-class HistoryReply(msgspec.Struct, frozen=True):
-    """The version history of a path, newest first.
-
-    Attributes:
-        path: The path, without its leading slash.
-        history: The changes recorded in snapshots and in the current tree.
-        unavailable: Names of snapshots that could not be checked, because this node has only part
-            of them.
-        kept: Replaced, deleted or discarded versions, newest first, and how to restore each. They
-            include the versions of ``earlier_paths``.
-        next: Cursor for older rows and versions. None if there are no more.
-        earlier_paths: Former paths of the entry, newest first. Absent if it was never moved.
-        moved_to: The new path, if the entry was moved away from this path. Otherwise absent.
-    """
-
-    path: str
-    history: list[HistoryRow]
-    unavailable: list[str]
-    kept: list[RetainedVersion]
-    next: str | None
-    earlier_paths: list[EarlierPath] | UnsetType = UNSET
-    moved_to: str | UnsetType = UNSET
 
 
 @routes.add(

@@ -57,35 +57,10 @@ from aeorsync.node.storage.tree.snapshot_records import Snapshot
 from aeorsync.runtime import blocking
 from aeorsync.wire.conflicts import RetainedVersion
 from aeorsync.wire.responses import PointInTimeChange
+from aeorsync.wire.snapshots import RestoredPathReply
 
 _MAX_LISTED: Final = 1000
 """Maximum number of paths listed in a response."""
-
-
-class RestoredPathReply(msgspec.Struct, frozen=True):
-    """The result of restoring a path.
-
-    Attributes:
-        restored: Always true.
-        path: The restored path.
-        auto_snapshot: Name of the snapshot of the replaced state. None if there is none.
-        size: Size of the file in bytes. 0 for a folder.
-        changed: Number of paths that changed.
-        from_snapshot: Name of the source snapshot.
-        from_version: The ``version`` from the request.
-        kept: Replaced versions that are retained without a snapshot, and how to restore each.
-        private: Private folders that differed and were left unchanged. Absent if there are none.
-    """
-
-    restored: bool
-    path: str
-    auto_snapshot: str | None
-    size: int
-    changed: int
-    from_snapshot: str | UnsetType = UNSET
-    from_version: str | UnsetType = UNSET
-    kept: list[RetainedVersion] = []
-    private: list[str] | UnsetType = UNSET
 
 
 class MomentReply(msgspec.Struct, frozen=True):

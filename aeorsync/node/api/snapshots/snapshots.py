@@ -28,7 +28,6 @@ from aeorsync.node.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.node.api.request.positions import FeedPositions
 from aeorsync.node.api.snapshots.restores import (
     MomentReply,
-    RestoredPathReply,
     precondition_check,
     restore_past_version,
     restore_subtree_at_time,
@@ -44,7 +43,6 @@ from aeorsync.node.api.web.endpoint import (
     json_response,
     text_header,
 )
-from aeorsync.node.api.web.replies import ListReply
 from aeorsync.node.storage.commit.draft import Draft
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.snapshots import restore, snapshots
@@ -53,6 +51,13 @@ from aeorsync.node.storage.snapshots.snapshots import Snapshot
 from aeorsync.runtime import blocking
 from aeorsync.wire.bodies import RequestBody
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
+from aeorsync.wire.snapshots import (
+    DeletedSnapshotReply,
+    RestoredPathReply,
+    RestoredTreeReply,
+    SnapshotReply,
+    SnapshotsReply,
+)
 
 _IF_MATCH: Final = text_header("If-Match", "Restore only if the path still has this ETag.")
 
@@ -110,36 +115,6 @@ class SourceRequest(RequestBody):
     check_content: bool = False
 
 
-class SnapshotReply(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A snapshot of the tree.
-
-    Attributes:
-        id: Permanent id of the snapshot.
-        name: Name of the snapshot.
-        root_hash: Root hash of its tree.
-        created_at: When the snapshot was created.
-        metadata: The supplied metadata, plus ``type``: ``manual`` or ``auto``.
-        node_id: The node that created it.
-        available: Whether it can be read on this node.
-        duplicate: Whether the snapshot already existed and nothing has changed since.
-    """
-
-    id: str
-    name: str
-    root_hash: str
-    created_at: int
-    metadata: dict[str, str]
-    node_id: int
-    available: bool
-    duplicate: bool = False
-
-
-class SnapshotsReply(ListReply, frozen=True):
-    """All snapshots, oldest first."""
-
-    items: list[SnapshotReply]
-
-
 class RenamedSnapshotReply(msgspec.Struct, frozen=True):
     """The result of renaming a snapshot."""
 
@@ -147,34 +122,6 @@ class RenamedSnapshotReply(msgspec.Struct, frozen=True):
     source: str = msgspec.field(name="from")
     to: str
     id: str
-
-
-class DeletedSnapshotReply(msgspec.Struct, frozen=True):
-    """The result of deleting a snapshot."""
-
-    deleted: bool
-    id: str
-    name: str
-
-
-class RestoredTreeReply(msgspec.Struct, frozen=True):
-    """The result of restoring the whole tree to a snapshot.
-
-    Attributes:
-        restored: Always true.
-        id: Id of the snapshot.
-        name: Name of the snapshot.
-        auto_snapshot: Name of the snapshot of the replaced state. None if nothing was replaced.
-        changed: Number of paths that changed.
-        private: Private folders that differed and were left unchanged. Absent if there are none.
-    """
-
-    restored: bool
-    id: str
-    name: str
-    auto_snapshot: str | None
-    changed: int
-    private: list[str] | UnsetType = UNSET
 
 
 async def commit_snapshot_operation[Reply: Response, T](

@@ -3,35 +3,13 @@
 from collections import deque
 from pathlib import Path
 
-import msgspec
-
 from aeorsync.core.times import HOUR_MS
 from aeorsync.errors import CorruptError
 from aeorsync.node.storage.backup.state import BackupState, describe_lacking, read_state
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.wire.attention import NO_BACKUP_ADVICE, UNKNOWN_BACKUP, AttentionItem
-
-
-class BackupStatus(msgspec.Struct, frozen=True):
-    """The status of a node's backup.
-
-    Attributes:
-        last_success_at: When the last good backup began, in milliseconds since the Unix epoch.
-            Null if there is none.
-        warning: Why the backup needs attention. Null if it does not.
-        last_checked_at: All content of the backup has been read and checked since this time, in
-            milliseconds since the Unix epoch. Null if the first check is unfinished.
-        lacking_files: The number of current files that the backup lacked after its last update,
-            because only other nodes stored them.
-        was_receiving: Whether it may lack files that the node was still receiving then.
-    """
-
-    last_success_at: int | None = None
-    warning: str | None = None
-    last_checked_at: int | None = None
-    lacking_files: int = 0
-    was_receiving: bool = False
+from aeorsync.wire.status import BackupStatus
 
 
 class BackupMonitor:

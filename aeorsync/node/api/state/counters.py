@@ -17,20 +17,20 @@ from dataclasses import dataclass, replace
 from itertools import accumulate
 from typing import Final, Literal, get_args
 
-from aeorsync.node.api.state.backups import BackupStatus
 from aeorsync.node.cluster.acknowledgements.guarantees import PeerLag
 from aeorsync.node.cluster.peers.lag import SyncHealth
-from aeorsync.node.cluster.peers.records import PeerState
 from aeorsync.node.cluster.peers.sync_stats import CycleTotals as CycleSums
-from aeorsync.node.cluster.placement.rebalancer import NO_MOVES, Moves
-from aeorsync.node.search.service import SearchState
+from aeorsync.node.cluster.placement.rebalancer import NO_MOVES
 from aeorsync.node.storage.commit.writer import Committed
 from aeorsync.node.storage.records.sync_history import Direction
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.store.base import StoreSizes
 from aeorsync.runtime.clock import WallClock
 from aeorsync.wire.attention import AttentionItem
+from aeorsync.wire.peer_states import PeerState
+from aeorsync.wire.placement import Moves
 from aeorsync.wire.safety import SafetyReply
+from aeorsync.wire.status import BackupStatus, SearchState
 
 MEDIA_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 SIZES_CACHE_S: Final = 5.0

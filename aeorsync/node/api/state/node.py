@@ -17,7 +17,7 @@ from aeorsync.core.auth.refresh_tokens import RefreshToken
 from aeorsync.core.auth.sso_settings import SsoSettings
 from aeorsync.core.auth.tokens import ROOT, SigningKey
 from aeorsync.core.paths import TreePath
-from aeorsync.node.api.state.backups import BackupMonitor, BackupStatus
+from aeorsync.node.api.state.backups import BackupMonitor
 from aeorsync.node.api.state.caller_limits import Limits
 from aeorsync.node.api.state.counters import Counters
 from aeorsync.node.api.state.device_reports import DeviceReports
@@ -47,6 +47,7 @@ from aeorsync.runtime.concurrency.call_batcher import CallBatcher
 from aeorsync.wire.peers import JoiningReply, JoiningRequest
 from aeorsync.wire.port_mapping import PortMappingStatus
 from aeorsync.wire.public_address import PublicAddressRequest, PublicAddressStatus
+from aeorsync.wire.status import BackupStatus
 
 
 @dataclass(frozen=True, slots=True)

@@ -118,16 +118,6 @@ class LinkRequest(RequestBody):
 # Responses
 
 
-class ListReply(msgspec.Struct, frozen=True, kw_only=True):
-    """Base of responses that return ``items`` in full or paginated by name.
-
-    Attributes:
-        next: Cursor for the next page, or None on the last page. Absent without pagination.
-    """
-
-    next: str | UnsetType | None = UNSET
-
-
 class TokenReply(msgspec.Struct, frozen=True):
     """An access token.
 

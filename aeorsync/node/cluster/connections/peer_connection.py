@@ -35,11 +35,7 @@ from aeorsync.node.cluster.connections.context import PeerConnectionContext
 from aeorsync.node.cluster.connections.loops import PushLoop, RepairLoop, ReportWaiters
 from aeorsync.node.cluster.connections.rejections import Rejections
 from aeorsync.node.cluster.connections.status import PeerConnectionStatus, PeerPresence
-from aeorsync.node.cluster.peers.records import (
-    PeerConnectionRecord,
-    PeerConnectionStore,
-    PeerState,
-)
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.node.cluster.peers.sync_stats import CycleStoppedError, PeerChanged
 from aeorsync.node.cluster.pull.cycle import CycleReport
 from aeorsync.node.storage.repository import Repository
@@ -49,6 +45,7 @@ from aeorsync.runtime.concurrency.task_group import loop_time, wait_for_event
 from aeorsync.runtime.concurrency.throttle import Throttle
 from aeorsync.runtime.log import get_logger
 from aeorsync.wire.compression import Encoding
+from aeorsync.wire.peer_states import PeerState
 
 MIN_RETRY_S: Final = 0.25
 """Shortest pause between two attempts to connect, however often the peer wakes this node."""

@@ -48,7 +48,6 @@ from aeorsync.node.cluster.peers.records import (
     PeerConnectionRecord,
     PeerConnectionRemoval,
     PeerConnectionStore,
-    PeerState,
     changed_fields,
     is_valid_id,
 )
@@ -60,6 +59,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.supervisor import Supervisor
 from aeorsync.runtime.concurrency.task_group import loop_time
 from aeorsync.runtime.log import get_logger
+from aeorsync.wire.peer_states import PeerState
 from aeorsync.wire.peers import PeerPatch
 from aeorsync.wire.push import OfferHeader
 

@@ -30,9 +30,10 @@ from aeorsync.core.replication.peer_state import (
     ConnectionState,
     next_state,
 )
-from aeorsync.node.cluster.peers.records import PeerConnectionRecord, PeerState, SyncStatus
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
+from aeorsync.wire.peer_states import PeerState, SyncStatus
 
 RECENT_PUSH_MS: Final = 90_000
 """Time after its last push during which a peer counts as up to date: three of its intervals."""

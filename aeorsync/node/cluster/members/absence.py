@@ -43,8 +43,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-import msgspec
-
 from aeorsync.core.batches import batched
 from aeorsync.core.dicts import without_keys
 from aeorsync.core.dots import NO_AUTHOR
@@ -79,6 +77,7 @@ from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
+from aeorsync.wire.members import Return
 
 RELIABLE_PEER_WAIT_S: Final = 60.0
 """Seconds to wait for a peer whose response is reliable."""
@@ -108,23 +107,6 @@ _STANDALONE_HINT: Final = (
 )
 
 _log = get_logger(__name__)
-
-
-class Return(msgspec.Struct, frozen=True):
-    """The pending check for missed deletions on a node that has returned to the cluster.
-
-    Attributes:
-        since: When the node last ran or joined the cluster, in milliseconds since the Unix epoch.
-        files: The number of its files, symlinks and folders that the other nodes deleted and no
-            longer keep tombstones for; None until another node has responded.
-        examples: The first of those paths.
-        apart: Whether the node comes from another cluster, rather than having been offline.
-    """
-
-    since: int
-    files: int | None
-    examples: tuple[str, ...]
-    apart: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,8 +9,6 @@ With the new id, the node can join again with its files, like any other node.
 
 from typing import Final
 
-import msgspec
-
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.merge import decode_winner
 from aeorsync.core.paths import from_key
@@ -26,6 +24,7 @@ from aeorsync.node.storage.records.placement import EVERYWHERE
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.rotation_files import RotationFiles
 from aeorsync.node.storage.signing_key import JOINED, replace_key_on_leave
+from aeorsync.wire.members import Orphans
 
 MAX_EXAMPLES: Final = 10
 
@@ -65,24 +64,6 @@ def _assign_new_node_id(repository: Repository) -> None:
         draft.set_node_id(new)
 
     repository.commit(operation, alone=True).result()
-
-
-class Orphans(msgspec.Struct, frozen=True):
-    """The folders and files that depend on a node that is about to leave.
-
-    Attributes:
-        unwritten: The folders that no node could write to any more, such as ``/photos/**``.
-        unkept: The folders with files that no node would store.
-        files: The number of files that only this node stores, according to folder policies.
-        bytes: The total size of those files.
-        examples: The first of their paths.
-    """
-
-    unwritten: tuple[str, ...] = ()
-    unkept: tuple[str, ...] = ()
-    files: int = 0
-    bytes: int = 0
-    examples: tuple[str, ...] = ()
 
 
 def find_orphans(repository: Repository, node_id: int, *other_ids: int) -> Orphans:

@@ -16,7 +16,7 @@ from typing import Final
 
 from aeorsync.core.globs import Filter
 from aeorsync.core.replication.peer_state import ConnectionState
-from aeorsync.node.cluster.peers.records import Direction, PeerState
+from aeorsync.wire.peer_states import Direction, PeerState
 
 LAGGY_MS: Final = 5_000
 UNHEALTHY_MS: Final = 10_000

@@ -25,7 +25,7 @@ from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.paths import from_key, is_system
 from aeorsync.core.versions import Content
 from aeorsync.errors import AeorError
-from aeorsync.node.cluster.peers.records import CycleProgress, PeerConnectionRecord
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord
 from aeorsync.node.storage.records.sync_history import (
     DIRECTIONS,
     MAX_TEXT,
@@ -39,6 +39,7 @@ from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.concurrency.task_group import loop_time
 from aeorsync.runtime.redact import redact
 from aeorsync.wire.node_reports import BatchProgress
+from aeorsync.wire.peer_states import CycleProgress
 from aeorsync.wire.peers import ReportedCycle
 
 MAX_EVENTS: Final = 256
@@ -98,7 +99,7 @@ class SyncFailed(msgspec.Struct, frozen=True):
 
 
 class PeerChanged(msgspec.Struct, frozen=True):
-    """The payload of ``peers_changed``; see `cluster.peers.records.PeerState`."""
+    """The payload of ``peers_changed``; see `wire.peer_states.PeerState`."""
 
     peer_node_id: int
     state: str

@@ -21,7 +21,6 @@ from itertools import islice
 from math import inf
 from typing import Final
 
-import msgspec
 from msgspec.structs import replace
 
 from aeorsync.core.batches import batched
@@ -49,6 +48,7 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import loop_time, wait_for_event
 from aeorsync.runtime.log import get_logger
 from aeorsync.wire.holdings import HoldingRequest
+from aeorsync.wire.members import LeavingState
 
 POLL_S: Final = 2.0
 """Seconds between checks of the other nodes' progress."""
@@ -66,35 +66,6 @@ _MAX_CONFIRMED: Final = 1_000_000
 _MAX_VERIFIED_FILES: Final = 5_000_000
 
 _log = get_logger(__name__)
-
-
-class LeavingState(msgspec.Struct, frozen=True):
-    """The progress of a node that is leaving the cluster.
-
-    Attributes:
-        leaving: Whether the node is leaving.
-        done: Whether the node may be switched off: other nodes have everything except the files
-            counted in ``deleted``.
-        files: The number of files that their new holders have not confirmed yet, as far as
-            counted.
-        bytes: The total size of those files.
-        deleted: The number of deleted files and old versions that can be restored only while this
-            node is online, as far as known.
-        kept_by: The id of another node that has all fully replicated data; null if there is none
-            yet.
-        removed: Whether the node has since been removed from the cluster.
-        problem: What the node is waiting for, if a user may need to act. Once ``done``, the reason
-            why the files in ``deleted`` were rejected.
-    """
-
-    leaving: bool = False
-    done: bool = False
-    files: int = 0
-    bytes: int = 0
-    deleted: int = 0
-    kept_by: int | None = None
-    removed: bool = False
-    problem: str | None = None
 
 
 NOT_LEAVING: Final = LeavingState()

@@ -19,7 +19,6 @@ from contextlib import closing
 from itertools import islice
 from typing import Final
 
-import msgspec
 from msgspec.structs import replace
 
 from aeorsync.core.paths import from_key
@@ -41,6 +40,7 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import loop_time
 from aeorsync.runtime.log import get_logger
 from aeorsync.wire.limits import MIB
+from aeorsync.wire.placement import Moves
 
 POLL_S: Final = 2.0
 """Seconds between checks for placement changes."""
@@ -60,55 +60,6 @@ _MAX_VERSIONS_PER_SCAN: Final = 100_000
 """Maximum number of files per scan; the next scan finds the rest."""
 
 _log = get_logger(__name__)
-
-
-class Moves(msgspec.Struct, frozen=True):
-    """This node's progress in fetching the content that belongs on it.
-
-    Attributes:
-        is_complete: Whether this node has all content that belongs on it.
-        lacking: The number of files that remain to be fetched, as far as known.
-        lacking_bytes: The total size of those files.
-        paths: The paths of the first of those files, excluding system records.
-        fetched: The number of files that were fetched since the node started.
-        fetched_bytes: The total size of the fetched files.
-        bytes_per_s: The transfer rate of the latest files.
-        spare: The number of local files that belong on other nodes, as of the last scan.
-        spare_bytes: The total size of those files.
-        problem: Why the remaining files could not be fetched; None if there is no problem.
-        lacks_space: Whether the disk has no room for some files of which this node is a holder.
-    """
-
-    is_complete: bool = True
-    lacking: int = 0
-    lacking_bytes: int = 0
-    paths: list[str] = []
-    fetched: int = 0
-    fetched_bytes: int = 0
-    bytes_per_s: int = 0
-    spare: int = 0
-    spare_bytes: int = 0
-    problem: str | None = None
-    lacks_space: bool = False
-
-    @property
-    def recovery_message(self) -> str:
-        """The public status message of a node that was started without some of its packs."""
-        lost = "it was started without some of its packs"
-        if not self.lacking:
-            return f"{lost}, and is checking which files are missing"
-        because = "" if self.problem is None else f"; {self.problem}"
-        return f"{lost}, and is fetching their contents: {self.lacking} files are missing{because}"
-
-    @property
-    def recovery_advice(self) -> str:
-        """The `recovery_message` for an administrator, with paths and what to do."""
-        text = self.recovery_message
-        if self.paths:
-            text += f" ({', '.join(self.paths)})"
-        if self.problem:
-            text += ". Put the packs back, upload these files again, or delete them"
-        return text
 
 
 NO_MOVES: Final = Moves()

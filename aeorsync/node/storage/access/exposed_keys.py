@@ -24,6 +24,7 @@ from aeorsync.node.storage.content.files import FileReader, NonQuarantiningSourc
 from aeorsync.node.storage.plain_repository import PlainRepository
 from aeorsync.node.storage.store.local_records import LocalRecord, msgpack_encoding
 from aeorsync.node.storage.tree.views import NodeCache, View
+from aeorsync.wire.status import ExposedKey
 
 STEP: Final = 5000
 """Number of paths scanned per step."""
@@ -33,22 +34,6 @@ _MAX_BYTES: Final = 4096
 _MAX_NAMES: Final = 1000
 _SEED: Final = re.compile(rb"[A-Za-z0-9+/]{43}=")
 _ROOT_KEY: Final = re.compile(rb"aeor_k_[0-9a-f]{16}_[0-9a-f]{64}")
-
-
-class ExposedKey(msgspec.Struct, frozen=True):
-    """A stored file that contains a cluster key.
-
-    Attributes:
-        path: The path of the file.
-        folder: The data folder that was uploaded with the file; null if the file is not in one.
-        is_valid: Whether the key currently grants access to this cluster.
-        is_deleted: Whether the file was deleted but can still be restored.
-    """
-
-    path: TreePath
-    folder: TreePath | None
-    is_valid: bool
-    is_deleted: bool
 
 
 class _ScanPosition(msgspec.Struct, array_like=True):

@@ -6,7 +6,7 @@ own. A device appears through its grants, and the others through their person's 
 """
 
 from collections.abc import Iterator
-from typing import Final, Literal, NamedTuple
+from typing import Final, NamedTuple
 from uuid import UUID
 
 from aeorsync.core.auth import people
@@ -20,8 +20,8 @@ from aeorsync.node.storage.access.accounts import Accounts
 from aeorsync.node.storage.access.bound_rules import is_link_served
 from aeorsync.node.storage.tree.private_folders import has_private_store
 from aeorsync.node.storage.tree.views import View
+from aeorsync.wire.shares import Through
 
-Through = Literal["administrator", "ownership", "share", "group", "rules", "guest", "key", "link"]
 WRITE_OPS: Final = (Op.CREATE, Op.UPDATE, Op.DELETE)
 
 
