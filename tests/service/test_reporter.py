@@ -24,7 +24,7 @@ from aeorsync.device.service.attention import forget_attention, read_attention
 from aeorsync.device.service.folder_status import ClientState, FolderStatus
 from aeorsync.device.service.reporter import Reporter
 from aeorsync.device.service.status_writer import StatusWriter
-from aeorsync.errors import BusyError, NotFoundError, UnauthorizedError, UnavailableError
+from aeorsync.errors import BusyError, UnauthorizedError, UnavailableError
 from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.device_reports import REPORT_INTERVAL_S, ReportRequest
 
@@ -310,15 +310,6 @@ async def test_failed_report_is_ignored_and_repeated_later(
         assert await laptop.tick() == [IN_SYNC]
         assert await laptop.tick() == []
         assert await laptop.tick(REPORT_INTERVAL_S) == [IN_SYNC]
-
-
-async def test_released_node_is_asked_again_only_after_minutes(laptop: Laptop) -> None:
-    laptop.error = NotFoundError("no such endpoint")
-    laptop.complete_pass()
-    assert await laptop.tick() == [IN_SYNC]
-    laptop.complete_pass()
-    assert await laptop.tick(200) == []
-    assert await laptop.tick(200) == [IN_SYNC]
 
 
 async def test_server_that_never_responds_does_not_block_the_exit(

@@ -60,7 +60,8 @@ def list_devices(*, caller: RequestOptions) -> None:
     An administrator sees those of everyone. Computers that sync with an ordinary key are listed
     after the devices.
     """
-    caller.show(fetch_devices(caller.node), _render_devices)
+    reply: JsonOf[DevicesReply] = caller.request("GET", "/devices")
+    caller.show(reply, _render_devices)
 
 
 @devices.command("revoke", epilog=EPILOG)
@@ -96,20 +97,6 @@ def revoke(
     )
 
 
-def fetch_devices(node: TargetNode) -> JsonOf[DevicesReply]:
-    """Return the devices that the caller may see."""
-    try:
-        return send_request(node, "GET", "/devices")
-    except CommandError as error:
-        if error.exit_code != Exit.NOT_FOUND:
-            raise
-        raise CommandError(
-            f"{node.url} runs an older version, which has a key for each invitation instead of "
-            f"devices. To list them: {node_command(node, 'keys', 'list')}",
-            Exit.NOT_FOUND,
-        ) from error
-
-
 class _NamedDevice(NamedTuple):
     id: str
     person: str | None
@@ -126,7 +113,8 @@ def _find_device(node: TargetNode, name: str) -> _NamedDevice:
 
 
 def _find_listed_devices(node: TargetNode, name: str) -> list[_NamedDevice]:
-    known = fetch_devices(node)["items"]
+    reply: JsonOf[DevicesReply] = send_request(node, "GET", "/devices")
+    known = reply["items"]
     listed = [item for item in known if item["id"] == name.lower()]
     if not listed:
         listed = [item for item in known if item["name"] == name or is_id_prefix(name, item["id"])]
@@ -165,19 +153,19 @@ def _render_devices(reply: JsonOf[DevicesReply]) -> Iterator[RenderableType]:
             (f"  {device['id']}", "dim"),
         )
         owner = f"user {device['username'] or '(deleted)'}"
-        if (kind := device.get("kind", "computer")) == "computer":
+        if (kind := device["kind"]) == "computer":
             yield from _render_status(device, owner)
         else:  # it reports nothing
             folders = (
                 f"{folder['path']} ({format_access(folder)})" for folder in device["folders"]
             )
             yield _indented(Text(", ".join((owner, kind, *folders))))
-            if contact := device.get("last_contact"):
+            if contact := device["last_contact"]:
                 yield _indented(Text(f"last contact {format_time_ago(contact)}"))
-        if refusal := device.get("refused_upload"):
+        if refusal := device["refused_upload"]:
             when, path = format_time_ago(refusal["refused_at"]), refusal["path"] or "a file"
             yield _indented(Text(f"upload of {path} refused {when}: {refusal['reason']}", "red"))
-    for client in reply.get("clients", ()):
+    for client in reply["clients"]:
         yield Text()
         yield Text.assemble((client["name"], "bold"), ("  not a device", "dim"))
         key = client["key_label"] or client["key_id"]
@@ -188,10 +176,10 @@ def _render_status(
     computer: JsonOf[DeviceItem] | JsonOf[ClientStatus], owner: str
 ) -> Iterator[RenderableType]:
     """Yield the lines about a device or a sync client, and about each of its folders."""
-    contact, version = computer.get("last_contact"), computer.get("version")
+    contact, version = computer["last_contact"], computer["version"]
     facts = (
         owner,
-        computer.get("system"),
+        computer["system"],
         version and f"aeorsync {version}",
         f"last contact {format_time_ago(contact)}" if contact else "has not reported yet",
     )
@@ -199,7 +187,7 @@ def _render_status(
     if not computer["folders"]:
         yield _indented(Text("no folders", "dim"))
     for folder in computer["folders"]:
-        state, reason = folder.get("state", "unknown"), folder.get("reason")
+        state, reason = folder["state"], folder["reason"]
         grant = cast("JsonOf[DeviceFolder]", folder) if "may_write" in folder else None
         yield _indented(
             Text.assemble(

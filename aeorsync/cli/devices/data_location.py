@@ -1,6 +1,6 @@
 """Puts the data of the user's own node on another disk.
 
-The default data folder becomes a link, so services and older versions still find the data.
+The default data folder becomes a link, so services still find the data.
 """
 
 import os

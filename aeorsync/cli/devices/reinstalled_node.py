@@ -37,7 +37,7 @@ def is_reinstalled(folder: SyncFolder, node: TargetNode, cluster: str | None) ->
         return False
     # A cluster that has merged with another one has a new name.
     config: JsonOf[ConfigReply] = send_request(node, "GET", "/blobs/config")
-    return known.isdisjoint(config.get("formerly", ()))
+    return known.isdisjoint(config["formerly"])
 
 
 def confirm_merge_with_new_node(local: Path, node: TargetNode) -> None:

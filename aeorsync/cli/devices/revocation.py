@@ -60,7 +60,7 @@ def has_left_access(node: TargetNode, device_id: str) -> bool:
     """Whether any link, key, device or password that a device made still works."""
     url_path = f"/devices/{device_id}?dry_run=true"
     plan: JsonOf[DeviceRevoked] = send_request(node, "DELETE", url_path)
-    return bool(plan["made"] or plan["hidden"] or plan.get("ends_password"))
+    return bool(plan["made"] or plan["hidden"] or plan["ends_password"])
 
 
 def format_access(folder: JsonOf[DeviceFolder]) -> str:
@@ -78,18 +78,19 @@ def _describe_plan(plan: JsonOf[DeviceRevoked], *, has_ended: bool) -> list[str]
     lines = [f"{plan['name']} {'loses:' if lost else 'has already lost this access.'}", *lost]
     fate = "stays valid" if plan["keeps_made"] else "is revoked too"
     lines += describe_ending(plan, f"What it made {fate}:")
-    if plan.get("ends_password"):
+    if plan["ends_password"]:
         lines.append(
             "The account's password was set on it, and ends too. Set a new one on another"
         )
         lines.append("device: aeorsync password. Without one, ask an administrator for a code.")
-    elif plan.get("has_password") and plan["ends_key"]:
+    elif plan["has_password"] and plan["ends_key"]:
         lines.append("The password stays valid. To change it: aeorsync password --sign-out-others")
     return lines
 
 
 def describe_ending(ending: JsonOf[Ending] | JsonOf[DeviceRevoked], heading: str) -> list[str]:
     """Return printable lines about what ends, below a heading, and about what is kept."""
+    # `PasswordSet` omits these fields if they are empty.
     lines = list(map(_describe_made, ending.get("made", ())))
     if hidden := ending.get("hidden"):
         lines.append(f"  {format_count(hidden, 'item')} that your key may not see")
@@ -117,7 +118,7 @@ def _describe_result(
     late = [one for one in result["made"] if one not in plan["made"]]
     if late and not result["keeps_made"]:
         lines += ["Made in the meantime, and revoked too:", *map(_describe_made, late)]
-    if kept := [item for item in result.get("kept", ()) if item not in plan["kept"]]:
+    if kept := [item for item in result["kept"] if item not in plan["kept"]]:
         lines += ["Added in the meantime, and kept:", *map(_describe_made, kept)]
     if result["ends_key"]:
         lines.append(f"{result['name']} is revoked. The files on it are not deleted.")

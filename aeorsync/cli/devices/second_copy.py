@@ -96,7 +96,7 @@ def _find_node_disk(node: TargetNode, local: Path, *, can_clone: bool) -> _NodeD
     except CommandError:  # only an administrator may ask
         return None
     total, free = stats["sizes"]["disk_total"], stats["sizes"]["disk_free"]
-    if not total or stats["identity"].get("store") == "shared":
+    if not total or stats["identity"]["store"] == "shared":
         return None
     is_same = total == here.total and abs(free - here.free) <= _SAME_DISK_TOLERANCE
     return _NodeDisk(total, free, has_folder=is_same)

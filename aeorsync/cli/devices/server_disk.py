@@ -25,9 +25,8 @@ from aeorsync.errors import DeniedError
 from aeorsync.runtime.machine import machine_name
 
 _FORMAT_NOTICE: Final = (
-    "The server can share disk space with this folder. Its data folder then gets format 4, which "
-    "older versions of aeorsync refuse. The way back is `aeorsync move`, which needs room for a "
-    "full copy."
+    "The server can share disk space with this folder. Its data folder then gets format 4. The "
+    "way back is `aeorsync move`, which needs room for a full copy."
 )
 
 
@@ -84,12 +83,9 @@ def _is_own_address(url: str) -> bool:
 
 def _probe(target: ServerPath, local: Path) -> Probe | None:
     async def ask_node(client: AsyncClient) -> Probe | None:
-        machine = (await client.blob_config()).machine
-        if machine == machine_name():
-            return await probe(client, local)
-        if machine:
+        if (await client.blob_config()).machine != machine_name():
             return None  # the address is that of a tunnel
-        return Probe("the node runs an older version of aeorsync")
+        return await probe(client, local)
 
     try:
         return run_with_client(target.node, ask_node)

@@ -154,7 +154,7 @@ class ServiceCheck:
     def _stalled_error(self, status: FolderStatus | None, manager: ServiceManager) -> CommandError:
         check = "To check on it, run `aeorsync sync status`."
         if status is not None and status.client is ClientState.RUNNING:
-            reason = "a single run or an older version of aeorsync is syncing it"
+            reason = "a single run is syncing it"
             advice = f"End that process, and the service takes over. {check}"
             return self._sync_failed_error(reason, Exit.DATA_LOCKED, advice)
         reason = f"it has shown no progress for {_STALL_TIMEOUT_S:.0f} s"

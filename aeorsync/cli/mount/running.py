@@ -90,7 +90,7 @@ def _select_state(request: MountRequest, point: MountPoint) -> MountState:
     found = [state for state, status in earlier if status.has_address(remote.url)]
     if earlier and not found:
         server = run_with_client(node, lambda client: client.blob_config())
-        names = {server.cluster, *server.formerly} - {""}
+        names = {server.cluster, *server.formerly}
         found = [state for state, status in earlier if status.cluster in names]
     detached = [
         state

@@ -18,7 +18,7 @@ from aeorsync.config.folders import parse_local
 from aeorsync.config.values import Exit, RawValue, parse_duration
 from aeorsync.config.xdg import app_directory
 from aeorsync.device.service.folder_list import ListedFolder, list_folders, list_mount, user_pauses
-from aeorsync.device.service.folder_status import IGNORES_PAUSE, ClientState, describe_pause
+from aeorsync.device.service.folder_status import ClientState, describe_pause
 from aeorsync.device.service.mounts import mount_states
 from aeorsync.device.service.user_records import user_registry
 from aeorsync.errors import BusyError, StartupError
@@ -27,8 +27,6 @@ from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import redact
 
 CLOSE_TIMEOUT_S: Final = 15.0
-_OLD_CLIENT_TIMEOUT_S: Final = 3.0
-"""A client that is still starting looks like an older one, but for less than this."""
 _POLL_S: Final = 0.1
 _MAX_PAUSE_S: Final = 365 * 24 * 3600
 _STILL_OPEN: Final = (
@@ -146,17 +144,12 @@ def _wait_until_closed(local: Path | None) -> dict[Path, str]:
     while True:
         obstacles: dict[Path, str] = {}
         for one in _listed(local):
-            obstacles[one.local] = obstacles.get(one.local) or _find_obstacle(one)
-        timeout_s = CLOSE_TIMEOUT_S if _STILL_OPEN in obstacles.values() else _OLD_CLIENT_TIMEOUT_S
-        if not any(obstacles.values()) or now() - began >= timeout_s:
+            obstacles.setdefault(one.local, "")
+            if one.status.pause and one.record.is_running:
+                obstacles[one.local] = _STILL_OPEN
+        if not any(obstacles.values()) or now() - began >= CLOSE_TIMEOUT_S:
             return obstacles
         clock.sleep(_POLL_S)
-
-
-def _find_obstacle(folder: ListedFolder) -> str:
-    if folder.status.advice == IGNORES_PAUSE:
-        return IGNORES_PAUSE
-    return _STILL_OPEN if folder.status.pause and folder.record.is_running else ""
 
 
 def _print_state(path: Path, state: str, advice: str = "") -> None:

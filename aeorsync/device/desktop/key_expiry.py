@@ -66,7 +66,7 @@ def fetch_expiry(folder: StatusRecord) -> int | None:
     if node.key is None:
         return None
     keys = cast("JsonOf[KeysReply]", _fetch(node, "/auth/keys"))["items"]
-    own = next((key for key in keys if key.get("is_current")), None)
+    own = next((key for key in keys if key["is_current"]), None)
     if own is None:
         return None
     devices = (

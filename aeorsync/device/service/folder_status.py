@@ -29,7 +29,7 @@ class ClientState(Enum):
     """The state of a folder's client. Values appear in JSON output."""
 
     NONE = "none"
-    RUNNING = "running"  # a single run, or a watching client before 0.2.0
+    RUNNING = "running"  # a single run
     STARTING = "starting"
     WATCHING = "watching"  # it has completed a pass since it opened the folder
     WAITING = "waiting"
@@ -47,10 +47,6 @@ _EXIT_CODES_BY_STATE: Final = {
     FolderState.STOPPED: Exit.FAILED,
     FolderState.PAUSED: Exit.PAUSED,
 }
-IGNORES_PAUSE: Final = (
-    "An older version of aeorsync is syncing this folder, and it ignores the pause. Restart that "
-    "client or its service."
-)
 
 
 class _CauseMeaning(NamedTuple):
@@ -143,8 +139,6 @@ def _apply_pause(status: FolderStatus, requested: Pause, *, is_open: bool) -> Fo
     has_crashed = not has_client and stored.started_at
     if has_crashed or client is ClientState.NOT_RESPONDING:  # a pause must not hide that
         return replace(status, pause=requested)
-    if has_client and not stored.can_pause:
-        return replace(status, advice=IGNORES_PAUSE, pause=requested)
     if is_open:
         return replace(status, pause=requested)
     paused = replace(stored.without_failure(), state=FolderState.PAUSED, late=[])

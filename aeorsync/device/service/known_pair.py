@@ -85,9 +85,7 @@ class KnownFolderAndCluster:
     async def require_cluster(self, client: FolderClient) -> None:
         """Raise unless the server responds, accepts the key and belongs to the known cluster."""
         server = await client.blob_config()
-        if not (server.cluster and self._cluster):
-            return
-        if self._cluster in {server.cluster, *server.formerly}:
+        if not self._cluster or self._cluster in {server.cluster, *server.formerly}:
             return
         advice = f"run `{sync_command(self._folder)}`."
         if not self.has_lost_ledger:

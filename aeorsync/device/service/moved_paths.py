@@ -27,7 +27,7 @@ from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.ledger.registry import FolderRecord, StatusRecord, exclude_from_syncing
 from aeorsync.device.folder.model.local import printable
 from aeorsync.device.folder.moves.synced_path import PathMovedError
-from aeorsync.errors import AeorError, CorruptError, NotFoundError
+from aeorsync.errors import AeorError, CorruptError
 from aeorsync.runtime import blocking, durable, state_files
 from aeorsync.runtime.state_files import StateFileError
 from aeorsync.wire.items import ItemLocation
@@ -55,8 +55,7 @@ class Origin(msgspec.Struct, frozen=True):
         """Ask the server where the directory is now."""
         locations = {}
         if self.created is not None:
-            with suppress(NotFoundError):  # an older node has responded
-                locations = await client.locate({self.path: self.created})
+            locations = await client.locate({self.path: self.created})
         return locations.get(self.path, ItemLocation("gone"))
 
 
@@ -108,21 +107,14 @@ async def inherit_path(
         return status
     # The user may not know of a move to a path that neither the command nor the origin names.
     is_unseen_move = current not in {folder.remote.path, origin.path}
-    if is_unseen_move:
-        await _refuse_more_readers(client, origin.path, current)
+    if is_unseen_move and await client.find_exposing_moves({current: origin.path}):
+        raise PathMovedError(
+            f"{printable(origin.path)} was moved to {printable(current)}, where more people can "
+            "read it. Nothing was sent. Sync with that path, or add --keep-path"
+        )
     for path in history:
         status = status.moved(path)
     return status
-
-
-async def _refuse_more_readers(client: FolderClient, old: str, new: str) -> None:
-    """Raise `PathMovedError` if more people can read the new path than the old one."""
-    with suppress(NotFoundError):  # an older node has responded
-        if await client.find_exposing_moves({new: old}):
-            raise PathMovedError(
-                f"{printable(old)} was moved to {printable(new)}, where more people can read it. "
-                "Nothing was sent. Sync with that path, or add --keep-path"
-            )
 
 
 def _load_origin(local: Path) -> Origin | None:

@@ -22,7 +22,7 @@ from aeorsync.runtime import blocking
 async def find_record_and_cluster(
     registry: FolderRegistry, folder: SyncFolder, client: FolderClient
 ) -> tuple[FolderRecord, str]:
-    """Return the record of a folder and the name of its cluster, which old servers leave empty."""
+    """Return the record of a folder and the name of its cluster."""
     url, path = folder.remote.url, folder.remote.path
     known = await blocking.run(registry.records_for, folder.local, path)
     if not any(stored.has_address(url) and record.has_ledger for record, stored in known):
@@ -36,17 +36,17 @@ async def find_record_and_cluster(
     server = await client.blob_config()
     names = server.cluster, *server.formerly
     for record, stored in known:
-        if stored.cluster and server.cluster:
+        if stored.cluster:
             is_match = stored.cluster in names
         else:
             is_match = stored.has_address(url)
-            if server.cluster and record.has_ledger and not stored.is_private:
+            if record.has_ledger and not stored.is_private:
                 is_match |= await server_recognizes_ledger(
                     client, RemoteScope.from_path(path), record.ledger, server.cluster
                 )
         if is_match:
             return record, server.cluster
-    return registry.new_record(folder.local, server.cluster or url, path), server.cluster
+    return registry.new_record(folder.local, server.cluster, path), server.cluster
 
 
 async def _find_records_of_moved_path(

@@ -40,7 +40,7 @@ from aeorsync.device.service.attention import store_attention
 from aeorsync.device.service.failures import exit_code
 from aeorsync.device.service.mounts import mount_records
 from aeorsync.device.service.status_writer import StatusWriter
-from aeorsync.errors import AeorError, NotFoundError
+from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait, loop_time
 from aeorsync.system import files, user
@@ -59,8 +59,6 @@ CHECK_INTERVAL_S: Final = 1.0
 _REQUEST_TIMEOUT_S: Final = 10.0
 _FINAL_TIMEOUT_S: Final = 2.0
 """The longest time by which the last report delays the exit."""
-_UNSUPPORTED_PAUSE_S: Final = 300.0
-"""The pause after a node of an older release has refused a report."""
 _ID_CONTEXT: Final = "aeorsync 2026 device report id v1"
 
 
@@ -144,7 +142,7 @@ class Reporter:
         self._has_compared = False
         self._failure: events.Failure | None = None
         self._attempted: tuple[FolderCondition, int] | None = None
-        self._repeat_at_s = self._paused_until_s = -math.inf
+        self._repeat_at_s = -math.inf
 
     def handle_event(self, event: events.Event) -> None:
         """Track the passes and failures of this run."""
@@ -200,8 +198,6 @@ class Reporter:
 
     async def report_if_due(self, now_s: float) -> None:
         """Send a report if there is news, or if the last one must be repeated."""
-        if now_s < self._paused_until_s:
-            return
         condition = await blocking.run(self._read_interruption)
         if condition is not None:
             self._has_compared, self._failure = False, None
@@ -218,9 +214,6 @@ class Reporter:
             await self._disconnect()  # its replies are meant for the previous login
         try:
             await self._send(condition, _REQUEST_TIMEOUT_S)
-        except NotFoundError:
-            self._paused_until_s = now_s + _UNSUPPORTED_PAUSE_S
-            await self._disconnect()
         except AeorError, OSError, TimeoutError:
             await self._disconnect()  # the next report uses the login and address of its time
         else:
@@ -245,8 +238,7 @@ class Reporter:
         return condition_of_status(self._status.status_record) if self._has_compared else _STARTING
 
     async def _send_final(self, condition: FolderCondition) -> None:
-        is_supported = loop_time() >= self._paused_until_s
-        if is_supported and not await blocking.run(self._is_forgotten):
+        if not await blocking.run(self._is_forgotten):
             with suppress(AeorError, OSError, TimeoutError):
                 await self._send(condition, _FINAL_TIMEOUT_S, is_final=True)
 

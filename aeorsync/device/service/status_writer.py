@@ -90,6 +90,7 @@ class StatusWriter:
                 state=FolderState.WAITING if self.status_record.last_pass else FolderState.NEW
             )
         self._update(is_starting=True, started_at=started_at, pid=pid, command=command)
+        # 0.6.0 reads `can_pause`.
         self._update(can_pause=True, settings_problem=self.settings_problem)
         self._write()
 

@@ -585,16 +585,14 @@ def test_a_pause_ends_a_single_sync_that_is_running(sync: Call, home: Path) -> N
     assert not read_status_record(home).exit_code
 
 
-def test_pause_fails_while_an_older_client_keeps_syncing(
+def test_pause_fails_while_a_client_keeps_syncing(
     sync: Call, home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(pausing, "_OLD_CLIENT_TIMEOUT_S", 0)
+    monkeypatch.setattr(pausing, "CLOSE_TIMEOUT_S", 0)
     sync("docs", URL)
-    ((record, stored),) = FolderRegistry(home / "state" / "aeorsync").all()
-    record.write(StatusRecord(local=stored.local, url=stored.url, path=stored.path))
+    ((record, _),) = FolderRegistry(home / "state" / "aeorsync").all()
     with record.mark_running():
         assert "NOT paused" in sync("pause", code=Exit.DATA_LOCKED).out
-        assert "ignores the pause" in sync("status").out
 
 
 @pytest.mark.parametrize(
