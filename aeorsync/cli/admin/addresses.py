@@ -22,11 +22,11 @@ from aeorsync.cli.commands import Commands, Switch, UsageError, argument, flag, 
 from aeorsync.cli.output.text import aligned_lines, printable_text
 from aeorsync.cli.printing import print_escaped_warning, print_warning
 from aeorsync.cli.server_options import RequestOptions
-from aeorsync.config.requests import REQUEST_TIMEOUT_S, JsonResponse
+from aeorsync.config.requests import JsonResponse
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import parse_added_address
-from aeorsync.errors import AeorError, BadRequestError
+from aeorsync.errors import BadRequestError
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.addresses import ROLE_FULL
 from aeorsync.wire.port_mapping import MAPPING_ROUTE
@@ -80,7 +80,7 @@ def add(address: AddressArgument, *, caller: RequestOptions) -> None:
     routers do not let a node reach its own outside address.
     """
     url = _parse_address_argument(address)
-    reply: JsonOf[AddedAddress] = _request(caller, "POST", "/addresses", {"url": url})
+    reply: JsonOf[AddedAddress] = caller.request("POST", "/addresses", {"url": url})
     text = f"Added {reply['url']} for {reply['node']}. Devices learn it when they next connect."
     caller.report(reply, escape_unprintable(text))
     if reply["warning"]:
@@ -91,7 +91,7 @@ def add(address: AddressArgument, *, caller: RequestOptions) -> None:
 def remove(address: AddressArgument, *, caller: RequestOptions) -> None:
     """Stop publishing an address that was added. This needs a root key."""
     query = urlencode({"url": address}, errors="replace")
-    reply: JsonOf[ClusterAddress] = _request(caller, "DELETE", f"/addresses?{query}")
+    reply: JsonOf[ClusterAddress] = caller.request("DELETE", f"/addresses?{query}")
     caller.report(reply, escape_unprintable(f"Removed {reply['url']}."))
 
 
@@ -103,10 +103,10 @@ def map_port(switch: SwitchArgument = None, *, caller: RequestOptions) -> None:
     UPnP. If it gets no port, the exit code is 1 and the node keeps trying.
     """
     if switch is None:
-        status: JsonOf[PortMappingStatus] = _request(caller, "GET", MAPPING_ROUTE)
+        status: JsonOf[PortMappingStatus] = caller.request("GET", MAPPING_ROUTE)
     else:
         body = {"enabled": switch is Switch.ON}
-        status = _request(caller, "PUT", MAPPING_ROUTE, body, deadline_s=MAPPING_DEADLINE_S)
+        status = caller.request("PUT", MAPPING_ROUTE, body, deadline_s=MAPPING_DEADLINE_S)
     caller.show(status, render_mapping)
     if status["reason"]:
         text = "the port is not mapped" if status["enabled"] else "the port may still be open"
@@ -144,9 +144,9 @@ def public(
     """
     if name in {None, "off"} and (dns or port):
         raise UsageError("--dns and --port need a NAME")
-    send = partial(_request, caller, "PUT", PUBLIC_ROUTE, deadline_s=CERTIFICATE_DEADLINE_S)
+    send = partial(caller.request, "PUT", PUBLIC_ROUTE, deadline_s=CERTIFICATE_DEADLINE_S)
     if name is None:
-        response: JsonResponse = _request(caller, "GET", PUBLIC_ROUTE)
+        response: JsonResponse = caller.request("GET", PUBLIC_ROUTE)
     elif name == "off":
         response = send({"name": None})
     else:
@@ -179,34 +179,13 @@ def _parse_address_argument(text: str) -> str:
 def _fetch_addresses(caller: RequestOptions) -> JsonOf[AddressList]:
     """Return the cluster's list, or this device's cached copy if no node responds."""
     try:
-        return _request(caller, "GET", "/addresses")
+        return caller.request("GET", "/addresses")
     except CommandError as error:
         cached = cached_address_list(caller.node)
         if cached is None or error.exit_code != Exit.NODE_UNREACHABLE:
             raise
     print_warning("No node responds. These addresses were learned earlier.")
     return cached
-
-
-def _request[Reply: JsonResponse](  # type: ignore[type-var]  # the caller declares it
-    caller: RequestOptions,
-    method: str,
-    path: str,
-    body: object = None,
-    *,
-    deadline_s: float = REQUEST_TIMEOUT_S,
-) -> Reply:
-    """Send a request, and explain the refusal of a node that has no ``/addresses``."""
-    from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415  # loads HTTP
-
-    try:
-        return caller.request(method, path, body, deadline_s=deadline_s)
-    except CommandError as error:
-        if isinstance(error.__cause__, AeorError) and is_unsupported_by_node(error.__cause__):
-            what = "trusted certificates" if path == PUBLIC_ROUTE else "addresses"
-            text = f"{caller.node.url} runs an older version without {what}. Upgrade it first"
-            raise CommandError(text, Exit.NOT_FOUND) from error
-        raise
 
 
 def _render_addresses(reply: JsonOf[AddressList]) -> list[RenderableType]:

@@ -32,7 +32,6 @@ from aeorsync.cli.admin.suspensions import (
     find_suspension,
     list_suspensions,
     render_suspensions,
-    require_can_deny,
 )
 from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
 from aeorsync.cli.admin.unmatched_paths import (
@@ -137,7 +136,6 @@ def resume(
     item = find_suspension(node, name, path)
     body: dict[str, object] = {"id": item["id"], "path": item["path"]}
     if denied:
-        require_can_deny(item)
         body["deny"] = denied
     if item["reason"] == "denied_item_lost" and sys.stdin.isatty() and not yes:
         body |= confirm_uploads(node, item, denied)
@@ -147,15 +145,13 @@ def resume(
     holder = "access of" if reply["holder"] == "user" else reply["holder"]
     subject = escape_unprintable(f"the {holder} {reply['label']}")
     denials = f". Now denied: {join_printable(denied)}" if denied else ""
-    if reply.get("is_still_suspended"):
+    if reply["is_still_suspended"]:
         raise CommandError(
             f"this suspension has ended, but {subject} has another one{denials}. To see it: "
             + node_command(node, "keys", "list"),
             Exit.ATTENTION,
         )
-    # An older node resumes only the one path.
-    is_whole = reply["reason"] == "denied_item_lost" and "other_paths" in reply
-    scope = "" if is_whole else f" for {reply['path']}"
+    scope = "" if reply["reason"] == "denied_item_lost" else f" for {reply['path']}"
     caller.report(reply, f"{subject} is resumed{escape_unprintable(scope)}{denials}")
 
 
@@ -194,7 +190,7 @@ def create(
         confirm(question, assume_yes=root)
     elif root:
         raise CommandError("only a root key without rules can create root keys", Exit.NODE_REFUSED)
-    body: dict[str, object] = {"rules": api_rules, **rules.follow_field(node)}
+    body: dict[str, object] = {"rules": api_rules, **rules.follow_field()}
     if label is not None:
         body["label"] = label
     if days is not None:
@@ -251,7 +247,7 @@ def revoke(
     caller.show(reply, _render_revoked_key)
     if "public_link" not in found:
         warn_of_numbered_keys(caller.node, found["key_id"], found["label"])
-    warn_of_unconfirmed_nodes(caller.node, reply)
+    warn_of_unconfirmed_nodes(reply)
 
 
 @keys.command("rename", epilog=EPILOG)

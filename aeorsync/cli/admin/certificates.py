@@ -82,7 +82,7 @@ def revoke(node: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
         target, "DELETE", f"/sync/certificates/{node_id}", limits_access=True
     )
     caller.report(reply, f"{node} is excluded from the cluster")
-    warn_of_unconfirmed_nodes(target, reply, besides=node_id)
+    warn_of_unconfirmed_nodes(reply)
 
 
 def _render_certificates(reply: JsonOf[CertificatesReply]) -> list[RenderableType]:

@@ -59,7 +59,7 @@ def console(
     except CommandError as error:
         if error.exit_code != Exit.NOT_FOUND:
             raise
-        text = f"{node.url} has no web console: the console is disabled, or the node is too old"
+        text = f"{node.url} has no web console: the console is disabled"
         raise CommandError(text, Exit.NOT_FOUND) from error
     link = console_link_at(node.url, created["url"])
     if as_json:
@@ -67,7 +67,7 @@ def console(
         return
     if url is None and not has_display() and is_loopback_url(link):
         # The browser is on another machine.
-        link = console_link_at(escape_unprintable(created.get("node_url") or node.url), link)
+        link = console_link_at(escape_unprintable(created["node_url"] or node.url), link)
     print_text(link)
     if "#" in link:
         print_text(

@@ -1,8 +1,7 @@
 """The file that ``aeorsync key export`` writes and ``aeorsync key import`` reads.
 
 The file is one line of base64. If the key comes from a rotation, the file is JSON that also has
-the rotation's `Cleanup`, which shuts out the lost nodes. No node can then import the key without
-the cleanup, because older versions reject that form.
+the rotation's `Cleanup`, which shuts out the lost nodes.
 """
 
 import sys

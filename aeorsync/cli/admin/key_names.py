@@ -73,8 +73,8 @@ def find_key(node: TargetNode, name: str) -> JsonOf[KeyItem]:
 def warn_of_numbered_keys(node: TargetNode, revoked_id: str, label: str | None) -> None:
     """Name the valid keys whose label differs from a revoked key's only by a number.
 
-    A computer gets ``laptop``, ``laptop 2`` and so on if it is invited several times without TLS
-    or with an older version. Another computer of the same name gets such a label too.
+    A computer gets ``laptop``, ``laptop 2`` and so on if it is invited several times without TLS.
+    Another computer of the same name gets such a label too.
     """
     if not label:
         return

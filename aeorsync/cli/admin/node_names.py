@@ -73,7 +73,7 @@ def _complete_node_names(context: typer.Context, incomplete: str, route: str) ->
     except AeorError, OSError:
         return []
     nodes = response["items"]
-    names = (one.get("label") or one.get("name") or one.get("address") for one in nodes)
+    names = (one["label"] or one["name"] or one["address"] for one in nodes)
     texts = {str(name) for name in names if name}
     return sorted(
         text for text in texts if text.startswith(incomplete) and is_safe_completion(text, context)

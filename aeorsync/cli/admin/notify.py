@@ -12,7 +12,6 @@ from aeorsync.cli.output.text import format_time
 from aeorsync.cli.secret_input import read_secret_line
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.requests import send_request
-from aeorsync.config.values import CommandError, Exit
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
@@ -66,14 +65,9 @@ def notify(
         method, path = "POST", "/notifications/test"
     else:
         method, path = "DELETE" if off else "GET", "/notifications"
-    try:
-        reply: JsonOf[NotificationStatus] = send_request(
-            at_living_node(caller.node), method, path, body, deadline_s=_DEADLINE_S
-        )
-    except CommandError as error:
-        if error.exit_code != Exit.NOT_FOUND:
-            raise
-        raise CommandError("this node is too old to send notifications; upgrade it") from None
+    reply: JsonOf[NotificationStatus] = send_request(
+        at_living_node(caller.node), method, path, body, deadline_s=_DEADLINE_S
+    )
     accepted = [Text("The test message was accepted.")] if body or test else []
     caller.show(reply, lambda status: [*accepted, *_render_status(status)])
 

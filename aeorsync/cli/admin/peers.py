@@ -177,7 +177,7 @@ def report_added_peer(caller: RequestOptions, added: JsonOf[PeerState]) -> None:
     """Show a new peer, and warn if it does not connect. That is no error: it may start later."""
     peer = _await_first_attempt(caller, added)
     caller.show(added, lambda _: [peers_table([peer])])
-    if peer["state"] != "disconnected" or not peer.get("enabled", True):
+    if peer["state"] != "disconnected" or not peer["enabled"]:
         return
     address = peer["address"]
     if "another cluster" in (peer["reason"] or ""):
@@ -291,7 +291,7 @@ def _read_bandwidth_limit(text: str | None) -> int | str | None:
 
 
 def _validate_globs(flag_name: str, given: list[str] | None) -> list[str] | None:
-    """Return the given globs after a check; older nodes accept globs that match nothing."""
+    """Return the given globs after a check, whose error names the flag."""
     try:
         return (
             None if given is None else list(validate_peer_globs([glob for glob in given if glob]))
@@ -302,8 +302,8 @@ def _validate_globs(flag_name: str, given: list[str] | None) -> list[str] | None
 
 def _render_removed_peer(reply: JsonOf[RemovedReply], readd_command: str) -> list[RenderableType]:
     lines: list[RenderableType] = [Text(f"peer {reply['node_id']} is removed; its files stay")]
-    if not reply.get("peer_told", True):
-        reason = reply.get("reason") or "it did not respond"
+    if not reply["peer_told"]:
+        reason = reply["reason"] or "it did not respond"
         lines.append(
             Text(f"the peer was not notified ({reason}); remove this node there, too", "yellow")
         )
@@ -315,9 +315,9 @@ def _readd_command(node: TargetNode, peer: JsonOf[PeerState]) -> str:
     words = [str(peer["address"])]
     for flag_name, field in _FIELD_BY_FLAG.items():
         value = peer.get(field)
-        if value is None or field in peer.get("inherited", ()):
+        if value is None or field in peer["inherited"]:
             continue
         for one in value if isinstance(value, list) else [value]:
             words += [flag_name, str(one)]
-    words += [] if peer.get("enabled", True) else ["--disable"]
+    words += [] if peer["enabled"] else ["--disable"]
     return node_command(node, "peers", "add", *words)

@@ -145,7 +145,7 @@ def change(
     caller.show(policy, _render_updated_policy)
     warn_of_unmatched_globs(caller.node, "the policy", [policy["path"]])
     if writers is not None:
-        warn_of_unconfirmed_nodes(caller.node, policy)
+        warn_of_unconfirmed_nodes(policy)
 
 
 @policies.command("diverged")
@@ -168,7 +168,7 @@ def remove(folder: FolderArgument, *, caller: RequestOptions) -> None:
     url_path = f"{_POLICIES_ROUTE}?path={quote(validate_path_argument(folder))}"
     reply: JsonOf[PolicyRemoved] = caller.limit_access("DELETE", url_path)
     caller.show(reply, lambda it: [Text(f"{it['path']} no longer has a policy")])
-    warn_of_unconfirmed_nodes(caller.node, reply)
+    warn_of_unconfirmed_nodes(reply)
 
 
 def _split_name_list(text: str, advice: str) -> list[str] | None:
@@ -196,7 +196,7 @@ def _render_updated_policy(policy: JsonOf[PolicyState]) -> Iterable[RenderableTy
             "Changes made to this folder on other nodes are not replicated. List them there with"
         )
         yield Text(f"{text} aeorsync policies diverged", "dim")
-    for warning in policy.get("warnings", ()):
+    for warning in policy["warnings"]:
         yield Text(warning, "yellow")
 
 
@@ -205,14 +205,13 @@ def _policies_table(items: list[JsonOf[PolicyState]]) -> Table:
     for one in items:
         names = one["writer_names"]
         writers = "-" if names is None else ", ".join(names) or "all nodes"
-        kept = one.get("keep_versions")  # an older node has none
-        rest = (one["conflicts"], one["consistency"], _format_copies(one), kept)
+        rest = (one["conflicts"], one["consistency"], _format_copies(one), one["keep_versions"])
         found.add_row(one["path"], writers, *(text or "-" for text in rest))
     return found
 
 
 def _format_copies(policy: JsonOf[PolicyState]) -> str:
     """Format a policy's number of copies and its zones. Empty if neither is set."""
-    number, zones = policy.get("copies"), policy.get("zones")  # an older node has neither
+    number, zones = policy["copies"], policy["zones"]
     where = "" if zones is None else f"in {', '.join(zones) or 'all zones'}"
     return f"{number or ''} {where}".strip()

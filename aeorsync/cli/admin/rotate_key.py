@@ -54,8 +54,7 @@ _STATE_TEXTS: Final = {
     "by hand": "STILL HAS THE OLD KEY, and cannot receive the new one",
 }
 _CARRY_TASK: Final = (
-    "Run aeorsync key export here. Then stop that node, upgrade it, and run aeorsync key import "
-    "there"
+    "Run aeorsync key export here. Then stop that node, and run aeorsync key import there"
 )
 _KEY_FILE: Final = "new.key"
 _OWN_WAITING_TEXT: Final = (
@@ -158,8 +157,8 @@ def _announce_nodes_by_hand(
             reasons[node_id] = "this node was restored from a backup, so it cannot prove who it is"
         elif node_id not in safe_keys:
             reasons[node_id] = (
-                "it was restored or copied, is older than 0.5.0, keeps its key outside its data "
-                "folder, or has never synced with this node"
+                "it was restored or copied, keeps its key outside its data folder, or has "
+                "never synced with this node"
             )
     for node_id, reason in reasons.items():
         name = known.members[node_id].name
@@ -259,8 +258,8 @@ def _refresh_known_nodes(
         files.save_known_nodes(known)
     elif known.cluster != key.fingerprint:
         raise StartupError(
-            f"the node in {folder.path} is still starting, or runs an older version; nothing was "
-            "changed. Stop it, and run this command again",
+            f"the node in {folder.path} is still starting; nothing was changed. "
+            "Stop it, and run this command again",
             Exit.DATA_LOCKED,
         )
     return known

@@ -16,10 +16,9 @@ from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import UsageError, option
 from aeorsync.cli.file_client import validate_path_argument
 from aeorsync.cli.output.text import join_printable
-from aeorsync.cli.printing import print_text, print_warning
+from aeorsync.cli.printing import print_warning
 from aeorsync.config.requests import send_request
 from aeorsync.config.settings import TargetNode
-from aeorsync.config.values import CommandError
 from aeorsync.core.auth.access import subtree_rules
 from aeorsync.core.paths import parse, to_names
 from aeorsync.errors import AeorError
@@ -28,7 +27,6 @@ from aeorsync.runtime.redact import escape_unprintable
 if TYPE_CHECKING:
     from aeorsync.core.auth.api_keys import KeyRule
     from aeorsync.remote.admin import JsonOf
-    from aeorsync.wire.blobs import ConfigReply
     from aeorsync.wire.users import UserReply
 
 _NO_ACCESS: Final = "--------"
@@ -74,24 +72,18 @@ class AccessOptions:
             api_rules += [{glob: permitted} for glob, permitted in subtree_rules(names, flags)]
         return api_rules
 
-    def patch_fields(self, node: TargetNode) -> dict[str, object]:
+    def patch_fields(self) -> dict[str, object]:
         """Return the fields that change a user. Denials alone add to the rules, others replace."""
         if self.deny and not (self.rule or self.read or self.write):
             hidden = absolute_paths(self.deny)
             if "/" not in hidden:
                 return {"hide": hidden}
         rules = self.to_api_rules()
-        return {} if rules is None else {"rules": rules, **self.follow_field(node)}
+        return {} if rules is None else {"rules": rules, **self.follow_field()}
 
-    def follow_field(self, node: TargetNode) -> dict[str, object]:
+    def follow_field(self) -> dict[str, object]:
         """Return the request field that makes the denials follow their files and folders."""
-        if not self.deny:
-            return {}
-        if not follows_items(node):
-            text = "warning: this node is too old to follow renames. A denial ends with a rename"
-            print_text(text, err=True)
-            return {}
-        return {"follow": absolute_paths(self.deny)}
+        return {"follow": absolute_paths(self.deny)} if self.deny else {}
 
 
 def absolute_paths(arguments: Iterable[str]) -> list[str]:
@@ -99,27 +91,13 @@ def absolute_paths(arguments: Iterable[str]) -> list[str]:
     return ["/" + "/".join(_path_components(path)) for path in arguments]
 
 
-def follows_items(node: TargetNode) -> bool:
-    """Whether a node can bind rules to files and folders."""
-    config: JsonOf[ConfigReply] = send_request(node, "GET", "/blobs/config")
-    return bool(config.get("items"))
-
-
 def patch_user(
     node: TargetNode, url_path: str, body: dict[str, object], *, limits_access: bool
 ) -> JsonOf[UserReply]:
     """Change a user, and warn of the folders that the change takes away."""
-    try:
-        reply: JsonOf[UserReply] = send_request(
-            node, "PATCH", url_path, body, limits_access=limits_access
-        )
-    except CommandError as error:
-        if "no field 'hide'" not in error.message:
-            raise
-        raise CommandError(
-            "this node is too old for --deny alone; nothing was changed. Upgrade it, or name "
-            "all folders to keep with --read and --write"
-        ) from error
+    reply: JsonOf[UserReply] = send_request(
+        node, "PATCH", url_path, body, limits_access=limits_access
+    )
     if reduced := reply.get("reduced"):
         text = (
             f"warning: {escape_unprintable(reply['username'])} lost some or all access to "

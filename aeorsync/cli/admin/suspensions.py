@@ -166,13 +166,3 @@ def _render_uploads(reply: JsonOf[UploadsReply], denied: Sequence[str]) -> Itera
         "A computer may still be uploading. To deny a path, also one that is not uploaded yet, "
         "answer no and add --deny PATH."
     )
-
-
-def require_can_deny(item: JsonOf[SuspensionItem]) -> None:
-    """Fail unless the node will add denials in the commit that ends this suspension."""
-    if item.get("other_paths") is None:  # the field came with that ability
-        raise CommandError(
-            "this node is too old to deny paths while it resumes; nothing was changed. Upgrade "
-            "it, or deny the paths first and then resume without --deny",
-            Exit.NODE_REFUSED,
-        )

@@ -5,21 +5,15 @@ A command sends such a request with ``limits_access``. The node then waits brief
 result, the command passes the reply to `warn_of_unconfirmed_nodes`.
 """
 
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final, cast
 
-from aeorsync.cli.output.tables import peer_name
-from aeorsync.cli.output.text import join_printable
 from aeorsync.cli.printing import print_warning
-from aeorsync.config.requests import JsonResponse, send_request
-from aeorsync.config.settings import TargetNode
-from aeorsync.config.values import CommandError
+from aeorsync.config.requests import JsonResponse
 from aeorsync.core.plurals import format_count
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
-    from aeorsync.wire.peer_states import PeersReply
     from aeorsync.wire.unconfirmed import Unconfirmed
 
 _REASONS: Final = {
@@ -30,19 +24,10 @@ _REASONS: Final = {
 }
 
 
-def warn_of_unconfirmed_nodes(
-    node: TargetNode, *replies: JsonResponse, besides: int | None = None
-) -> None:
-    """Name the nodes that have not confirmed the requests with these replies.
-
-    ``besides`` is the id of a node that the change excludes from the cluster.
-    """
-    if not replies:
-        return
+def warn_of_unconfirmed_nodes(*replies: JsonResponse) -> None:
+    """Name the nodes that have not confirmed the requests with these replies."""
     report = merge_reports(*replies)
-    if report is None:
-        _warn_of_disconnected_peers(node, besides)
-    elif report["count"]:
+    if report is not None and report["count"]:
         print_warning("\n".join(describe_unconfirmed(report)))
 
 
@@ -70,22 +55,3 @@ def describe_unconfirmed(report: JsonOf[Unconfirmed]) -> list[str]:
     if unnamed := count - len(report["nodes"]):
         lines.append(f"  and {unnamed} more")
     return [*lines, f"The previous access may still work on {them} until the nodes have synced."]
-
-
-def _warn_of_disconnected_peers(node: TargetNode, besides: int | None) -> None:
-    """Name the disconnected or paused peers of an older node, if the caller may list them."""
-    # The change itself has succeeded, so a failed check must not fail the command.
-    with suppress(CommandError):
-        reply: JsonOf[PeersReply] = send_request(node, "GET", "/sync/peers")
-        connections = reply["items"]
-        peers = (one for one in connections if one["node_id"] != besides)
-        disconnected = [
-            one for one in peers if one["state"] != "active" or not one.get("enabled", True)
-        ]
-        if disconnected:
-            text = (
-                "warning: this node is not connected to "
-                f"{join_printable(map(peer_name, disconnected))}. The change takes effect "
-                "there only after the nodes have synced"
-            )
-            print_warning(text)

@@ -106,7 +106,7 @@ def add(
 ) -> None:
     """Create a user. The rules limit what all of the user's keys may do."""
     body = {"username": name, **_request_fields(notes, rules.to_api_rules())}
-    body |= rules.follow_field(caller.node)
+    body |= rules.follow_field()
     user: JsonOf[UserReply] = caller.request("POST", "/system/users", body)
     key: JsonOf[KeyMade] | None = None
     if with_key is not None:
@@ -161,7 +161,7 @@ def change(  # noqa: PLR0913  # its options
     api_rules = rules.to_api_rules()
     if no_rules and api_rules is not None:
         raise UsageError("give rules, or --no-rules, not both")
-    body = _request_fields(notes, [] if no_rules else None) | rules.patch_fields(node)
+    body = _request_fields(notes, [] if no_rules else None) | rules.patch_fields()
     if name is not None:
         body["username"] = name
     if enable is not None:
@@ -203,7 +203,7 @@ def change(  # noqa: PLR0913  # its options
     )
     warn_of_unmatched_denials(node, api_rules)
     advise_denying_folders(node, absolute_paths(rules.deny or ()))
-    warn_of_unconfirmed_nodes(node, *limiting)
+    warn_of_unconfirmed_nodes(*limiting)
 
 
 def _check_folder_path(path: str, *, has_folder_flag: bool) -> None:
@@ -262,12 +262,13 @@ def remove(user: UserArgument, *, yes: YesOption = False, caller: RequestOptions
     except CommandError as error:
         if error.exit_code != Exit.NOT_FOUND:
             raise
+        # An AeorDB node lacks that route.
         lines = ["The node cannot list what ends. Keys that this user made for others end too."]
     print_lines(*map(Text, lines), err=caller.as_json)
     confirm(f"Delete the user {user} and permanently revoke all their keys?", assume_yes=yes)
     reply: JsonResponse = caller.limit_access("DELETE", url_path)
     caller.report(reply, f"deleted user {user} and revoked all their keys")
-    warn_of_unconfirmed_nodes(caller.node, reply)
+    warn_of_unconfirmed_nodes(reply)
 
 
 def find_user_id(node: TargetNode, name: str) -> str:

@@ -183,7 +183,7 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
         node, "DELETE", f"{MEMBERS_ROUTE}/{member['node_id']}", limits_access=True
     )
     caller.report(reply, f"{display_name} is removed from the cluster")
-    warn_of_unconfirmed_nodes(node, reply, besides=member["node_id"])
+    warn_of_unconfirmed_nodes(reply)
     _advise_rotation(display_name, may_ask=not yes and sys.stdin.isatty())
 
 
@@ -298,7 +298,7 @@ def set_role(
         text = "Client writes to that node are not replicated. To reject them, start it with"
         lines.append(Text(f"{text} --reject-local-writes on", "dim"))
     caller.show(reply, lambda _: lines)
-    warn_of_unconfirmed_nodes(node, reply)
+    warn_of_unconfirmed_nodes(reply)
 
 
 @push.command("config")

@@ -11,7 +11,7 @@ from aeorsync.cli.devices.nesting import folders_on
 from aeorsync.cli.file_client import is_folder, run_with_client
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import format_size, make_console
-from aeorsync.cli.people.requests import OlderNodeError, fetch_person
+from aeorsync.cli.people.requests import fetch_person
 from aeorsync.cli.printing import print_notice
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import TargetNode
@@ -77,10 +77,7 @@ def _create_directories(folder: SyncFolder, shares: list[str]) -> None:
 
 def _find_new_shares(node: TargetNode, folder: SyncFolder) -> dict[TreePath, str]:
     """Return the outermost shares that are not on this computer, with their paths in a folder."""
-    try:
-        shares = sorted(map(parse, fetch_person(node).get("shared") or ()))
-    except OlderNodeError:
-        return {}
+    shares = sorted(map(parse, fetch_person(node)["shared"]))
     scope = RemoteScope.from_path(folder.remote.path, is_home=folder.home)
     covered = [other.remote.path for other in folders_on(node)]
     new_shares = {}

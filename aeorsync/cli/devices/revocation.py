@@ -53,7 +53,7 @@ def revoke_device(
     if result["ends_key"]:
         warn_of_numbered_keys(node, result["id"], result["name"])
     _warn_of_covering_folders(result)
-    warn_of_unconfirmed_nodes(node, result)
+    warn_of_unconfirmed_nodes(result)
 
 
 def has_left_access(node: TargetNode, device_id: str) -> bool:

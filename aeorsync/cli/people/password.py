@@ -86,7 +86,7 @@ def password(
         text += f" {format_count(reply['signed_out'], 'other device')} signed out."
     lines = describe_ending(cast("JsonOf[Ending]", reply), "Revoked too:")
     caller.show(reply, lambda _: map(Text, [text, *lines]))
-    warn_of_unconfirmed_nodes(node, reply)
+    warn_of_unconfirmed_nodes(reply)
 
 
 def offer_password(node: TargetNode) -> None:
@@ -105,7 +105,7 @@ def offer_password(node: TargetNode) -> None:
             )
             print_text("Your password is set.", err=True)
             if replaces:
-                warn_of_unconfirmed_nodes(node, reply)
+                warn_of_unconfirmed_nodes(reply)
         elif not person["has_password"]:
             print_notice(_NO_PASSWORD_ADVICE)
     except typer.Abort:  # the code is used up, so the caller must still store its login

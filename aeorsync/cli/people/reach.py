@@ -7,8 +7,7 @@ from urllib.parse import urlencode
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.people.requests import OlderNodeError, fetch_person, send_person_request
-from aeorsync.cli.printing import print_warning
+from aeorsync.cli.people.requests import fetch_person, send_person_request
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import TargetNode
 from aeorsync.core.paths import TreePath, is_inside
@@ -37,18 +36,10 @@ def list_other_access(
     These are omitted: the shares of the folder or of a path inside it, the caller's current key,
     and the keys in ``listed_ids``.
     """
-    try:
-        owned = fetch_person(node)["owned"]
-    except OlderNodeError:
-        return {}
     by_folder: dict[str, list[JsonOf[FolderAccessItem]]] = {}
-    for folder in owned:
+    for folder in fetch_person(node)["owned"]:
         url_path = f"/auth/access?{urlencode({'path': folder})}"
         reply: JsonOf[FolderAccess] = send_person_request(node, "GET", url_path)
-        if "links" not in reply:
-            text = "warning: this older node may omit the links and guests that others have added"
-            print_warning(text)
-            break
         for item in (*reply["items"], *reply["links"]):
             item_folder = TreePath(item["folder"] or "")
             is_inner_share = item["role"] and is_inside(item_folder, TreePath(folder))

@@ -1,36 +1,25 @@
-"""Requests about people, which older nodes do not know."""
+"""Sends requests about people."""
 
 from typing import TYPE_CHECKING
 
 from aeorsync.config.requests import JsonResponse, send_request
-from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
-from aeorsync.errors import AeorError, DeniedError
+from aeorsync.errors import DeniedError
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.users import CurrentPerson
 
 
-class OlderNodeError(CommandError):
-    """The node does not know people."""
-
-
 def send_person_request[Reply: JsonResponse](  # type: ignore[type-var]  # the caller declares it
     node: TargetNode, method: str, path: str, body: object = None, *, limits_access: bool = False
 ) -> Reply:
     """Send a request as `send_request` does. A refusal here concerns the person, not the key."""
-    from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415  # loads HTTP
-
     try:
         return send_request(node, method, path, body, limits_access=limits_access)
     except CommandError as error:
         cause = error.__cause__
-        if isinstance(cause, AeorError) and is_unsupported_by_node(cause):
-            text = (
-                f"{node.url} runs an older version, which does not know people. Upgrade it first"
-            )
-            raise OlderNodeError(text, Exit.NOT_FOUND) from cause
         if isinstance(cause, DeniedError):
             raise CommandError(cause.remote_message or cause.message, error.exit_code) from cause
         raise
@@ -43,7 +32,4 @@ def fetch_person(node: TargetNode) -> JsonOf[CurrentPerson]:
 
 def is_signed_in(node: TargetNode) -> bool:
     """Whether the key is the login of a person."""
-    try:
-        return fetch_person(node)["name"] is not None
-    except OlderNodeError:
-        return False
+    return fetch_person(node)["name"] is not None

@@ -15,13 +15,14 @@ from aeorsync.cli.commands import UsageError, flag, option
 from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, run_with_client
 from aeorsync.cli.output.text import aligned_lines, join_printable, local_datetime
 from aeorsync.cli.people.reach import render_access
-from aeorsync.cli.people.requests import OlderNodeError, send_person_request
+from aeorsync.cli.people.requests import send_person_request
 from aeorsync.cli.printing import print_text, print_warning
 from aeorsync.cli.private.opening import private_root_of
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.requests import JsonResponse
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
+from aeorsync.core.auth.expiry import NEVER_MS
 from aeorsync.core.home import SHARED_NAME
 from aeorsync.core.plurals import format_count
 from aeorsync.runtime.clock import SystemClock
@@ -32,7 +33,6 @@ if TYPE_CHECKING:
     from aeorsync.wire.shares import ShareEnded, ShareItem, SharesReply
 
 _SHOW_TIME_WITHIN_MS: Final = 86_400_000  # an expiry this close is shown with its time
-_DISTANT_MS: Final = 9 * 365 * 86_400_000  # older nodes report ten years for no expiry
 _ROLES: Final = {"view": "can view", "edit": "can edit", "own": "owns"}
 
 
@@ -79,7 +79,7 @@ def share_with_people(
 
     render = partial(_render_share, target.node, is_private=private_root is not None)
     with hint_if_not_synced_yet(target):
-        _send_for_each(target.node, names, share, render, caller)
+        _send_for_each(names, share, render, caller)
     if private_root:
         print_warning("The folder is private, so they also need its passphrase.")
         url = target.node.url + quote(private_root)
@@ -94,11 +94,10 @@ def end_shares(node: TargetNode, path: str, names: list[str], caller: RequestOpt
         query = urlencode({"path": path, "person": name}, errors="replace")
         return send_person_request(node, "DELETE", f"/auth/shares?{query}", limits_access=True)
 
-    _send_for_each(node, names, end, partial(_render_ended, node), caller)
+    _send_for_each(names, end, partial(_render_ended, node), caller)
 
 
 def _send_for_each(
-    node: TargetNode,
     names: list[str],
     send: Callable[[str], JsonResponse],
     render: Callable[[Any], list[RenderableType]],
@@ -108,7 +107,7 @@ def _send_for_each(
     if len(names) == 1:
         reply = send(names[0])
         caller.show(reply, render)
-        warn_of_unconfirmed_nodes(node, reply)
+        warn_of_unconfirmed_nodes(reply)
         return
     replies = []
     errors = {}
@@ -118,19 +117,16 @@ def _send_for_each(
         except CommandError as error:
             errors[name] = error
     caller.show({"items": replies}, lambda shown: chain.from_iterable(map(render, shown["items"])))
-    warn_of_unconfirmed_nodes(node, *replies)
+    warn_of_unconfirmed_nodes(*replies)
     if errors:
         text = ". ".join(f"For {name}: {error.message}" for name, error in errors.items())
         raise CommandError(text, max(error.exit_code for error in errors.values()))
 
 
 def list_shares(node: TargetNode) -> list[JsonOf[ShareItem]]:
-    """Return the shares that the caller may see. An older node has none."""
-    try:
-        reply: JsonOf[SharesReply] = send_person_request(node, "GET", "/auth/shares")
-        return reply["items"]
-    except OlderNodeError:
-        return []
+    """Return the shares that the caller may see."""
+    reply: JsonOf[SharesReply] = send_person_request(node, "GET", "/auth/shares")
+    return reply["items"]
 
 
 def _render_share(
@@ -139,10 +135,10 @@ def _render_share(
     until = _format_end(share)
     end = f" until {until}" if until else ""
     person, path = share["person"], share["path"]
-    other_access = share.get("other_access", [])
+    other_access = share["other_access"]
     if not is_private and all(item["through"] != "ownership" for item in other_access):
         end += f', in "{SHARED_NAME}{path}"'
-    others = _render_others(share.get("others", 0))
+    others = _render_others(share["others"])
     if other_access:
         return [
             Text(f"Shared {path} with {person} to {share['role']}{end}."),
@@ -165,10 +161,10 @@ def _render_ended(node: TargetNode, ended: JsonOf[ShareEnded]) -> list[Renderabl
     if ended["remaining"]:
         kept = join_printable(ended["remaining"])
         lines.append(Text(f"The share has ended, but {person} still has {kept}.", "yellow"))
-        lines += render_access(node, ended.get("other_access", []))
+        lines += render_access(node, ended["other_access"])
     else:
         lines.append(Text(f"{ended['path']} is no longer shared with {person}."))
-    if ended.get("is_from_group"):
+    if ended["is_from_group"]:
         text = (
             f"{person} gets it back at the next sign-in, unless removed from the provider's group."
         )
@@ -194,18 +190,17 @@ def render_shares(shares: list[JsonOf[ShareItem]]) -> list[RenderableType]:
 def _format_state(share: JsonOf[ShareItem]) -> Text:
     if share["is_suspended"]:
         return Text("suspended", "red")
-    if share.get("is_missing"):
+    if share["is_missing"]:
         return Text("deleted", "red")
-    if share.get("is_blocked"):
+    if share["is_blocked"]:
         return Text("blocked", "red")
-    if share.get("is_from_group"):
+    if share["is_from_group"]:
         return Text("while in a group")
     return Text(_format_end(share) or "-")
 
 
 def _format_end(share: JsonOf[ShareItem]) -> str:
-    is_distant = share["expires_at"] - SystemClock().now_ms() > _DISTANT_MS
-    return "" if is_distant else format_day(share["expires_at"])
+    return "" if share["expires_at"] >= NEVER_MS else format_day(share["expires_at"])
 
 
 def format_day(ms: int) -> str:

@@ -3,10 +3,8 @@
 import shlex
 
 import httpx
-import pytest
 
 from aeorsync import Client
-from aeorsync.cli.admin import suspensions
 from aeorsync.config.settings import Exit
 from tests.support.api.public_links import CURL
 from tests.support.commands.processes import Run, aeorsync, environment, node, run
@@ -112,20 +110,6 @@ def test_a_denial_that_matches_nothing_needs_a_confirmation(run: Run, node: Node
     assert not can_read(node, key, "/typo/menu")
     assert b"matches nothing" in run(*resume, "typo/later", "--yes").stderr
     assert can_read(node, key, "/typo/menu")
-
-
-def test_a_node_that_cannot_deny_while_resuming_is_not_asked_to_resume(
-    run: Run, node: NodeProcess, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    key = suspend_a_reader(run, node, "older")
-    listed = node.get("/auth/suspensions")["suspensions"]
-    older = [{name: one[name] for name in one.keys() - {"other_paths"}} for one in listed]
-    with monkeypatch.context() as patch:
-        patch.setattr(suspensions, "list_suspensions", lambda _: older)
-        done = run("keys", "resume", "older", "--deny", "older/people", code=Exit.NODE_REFUSED)
-    assert b"too old" in done.stderr
-    assert not can_read(node, key, "/older/menu")
-    run("keys", "resume", "older")
 
 
 def test_a_resume_fails_if_the_reader_still_has_no_access(run: Run, node: NodeProcess) -> None:
