@@ -7,9 +7,13 @@ sampling it.
 A delta is a zstd frame with the *base* as its dictionary: parts of the chunk that occur in the
 base take only a few bytes. zstd's fastest strategy is used, so making a delta costs about as much
 as reading and hashing, and less when the base does not help.
+
+The standard library makes deltas, because it can use the base as a prefix, which is five times as
+fast as building a dictionary. `zstandard` does the rest, because it decompresses faster.
 """
 
 from collections.abc import Callable
+from compression import zstd
 from functools import partial
 from typing import Final
 
@@ -24,19 +28,8 @@ _SAMPLING_THRESHOLD = 64 * 1024
 """Only chunks larger than this number of bytes are sampled."""
 _MIN_SIZE = 128
 """Smaller chunks are not compressed, because the frame overhead exceeds the savings."""
-
-
-def _delta_parameters(base_size: int) -> zstandard.ZstdCompressionParameters:
-    return zstandard.ZstdCompressionParameters(
-        strategy=zstandard.STRATEGY_FAST,
-        window_log=21,  # holds base and chunk together
-        # zstd indexes only the last 2 ** (hash_log + 3) bytes of a base. A larger table is slower.
-        hash_log=16 if base_size <= 1 << 19 else 17,
-        min_match=7,
-        write_content_size=True,
-        write_checksum=False,
-        write_dict_id=False,
-    )
+MIN_BASE_SIZE: Final = 8
+"""`compression.zstd` rejects a shorter base."""
 
 
 class _ObjectPool[T]:
@@ -107,12 +100,17 @@ def decompress(compressed: bytes | memoryview, size: int) -> bytes:
 def make_delta(plain: bytes | memoryview, base: bytes) -> bytes:
     """Return a delta from ``base`` to ``plain``; it may be longer than ``plain``.
 
-    ``base`` is chunks that are probably similar, joined; at most 1 MiB and not empty.
+    ``base`` is chunks that are probably similar, joined; from `MIN_BASE_SIZE` bytes to 1 MiB.
     """
-    dictionary = zstandard.ZstdCompressionDict(base, dict_type=zstandard.DICT_TYPE_RAWCONTENT)
-    parameters = _delta_parameters(len(base))
-    compressor = zstandard.ZstdCompressor(dict_data=dictionary, compression_params=parameters)
-    return compressor.compress(plain)
+    options: dict[int, int] = {
+        zstd.CompressionParameter.strategy: zstd.Strategy.fast,
+        zstd.CompressionParameter.window_log: 21,  # holds base and chunk together
+        # zstd indexes only the last 2 ** (hash_log + 3) bytes of a base. A larger table is slower.
+        zstd.CompressionParameter.hash_log: 16 if len(base) <= 1 << 19 else 17,
+        zstd.CompressionParameter.min_match: 7,
+    }
+    prefix = zstd.ZstdDict(base, is_raw=True).as_prefix
+    return zstd.compress(plain, options=options, zstd_dict=prefix)
 
 
 def apply_delta(delta: bytes | memoryview, base: bytes, size: int) -> bytes:

@@ -138,3 +138,8 @@ def test_any_bytes_are_an_error_or_the_size_they_state() -> None:
     for seed in range(100):
         with suppress(CorruptError):
             assert len(apply_delta(Random(seed).randbytes(3 * seed), OLD[:300], seed)) == seed
+
+
+def test_a_base_of_a_few_bytes_gives_no_delta(node: Repository) -> None:
+    base = store_chunk(node, b"draft\n")
+    assert DeltaEncoder(node).make(compress_chunk(chunk_id(NEW), NEW), [base]) is None

@@ -12,7 +12,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.store.base import StoredChunk
 from aeorsync.node.storage.store.compression import PLAIN, compress_chunk, unpack
-from aeorsync.runtime.compression import apply_delta, make_delta
+from aeorsync.runtime.compression import MIN_BASE_SIZE, apply_delta, make_delta
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk
 
@@ -48,7 +48,7 @@ class DeltaEncoder:
             return None
         found = [held for held in self._repository.stored_chunks(bases) if held.id != chunk.id]
         base, names = _concatenate_chunks(found)
-        delta = make_delta(plain, base) if names else None
+        delta = make_delta(plain, base) if len(base) >= MIN_BASE_SIZE else None
         if delta is None or len(delta) > len(chunk.data) // 2:
             self._useless_count += 1
             return None
