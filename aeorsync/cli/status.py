@@ -22,7 +22,7 @@ from aeorsync.cli.expiries import Expiry, list_expiring, render_expiring
 from aeorsync.cli.living_node import at_living_node
 from aeorsync.cli.node_requests import escape_json
 from aeorsync.cli.output.tables import connection_notes, peers_table
-from aeorsync.cli.output.text import format_size, format_time, print_lines
+from aeorsync.cli.output.text import format_time, print_lines
 from aeorsync.cli.printing import print_text
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
@@ -30,7 +30,7 @@ from aeorsync.config.folders import SyncFolder, find_config_file, load_if_exists
 from aeorsync.config.requests import send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
-from aeorsync.core.plurals import format_count
+from aeorsync.core.plurals import format_count, format_size
 from aeorsync.errors import DeniedError, StartupError
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.attention import NO_BACKUP_ADVICE, UNKNOWN_BACKUP

@@ -52,6 +52,7 @@ from aeorsync.remote.messages import (
     undecodable_response_error,
 )
 from aeorsync.runtime import randomness
+from aeorsync.runtime.concurrency.backoff import backoff
 from aeorsync.wire.headers import CONSISTENCY_HEADER, READ_CONSISTENCY_HEADER
 from aeorsync.wire.limits import MIB
 
@@ -59,8 +60,8 @@ LONG_TIMEOUT_S: Final = 600.0
 """Timeout in seconds for a request that processes a whole tree."""
 MAX_RESPONSE_SIZE: Final = 128 * MIB
 """Maximum size of a JSON response. A diff page may list all chunks of a huge file."""
-FIRST_PAUSE_S: Final = 0.1
-MAX_PAUSE_S: Final = 5.0
+FIRST_PAUSE_S: Final = 0.15
+MAX_PAUSE_S: Final = 7.5
 _READ_METHODS: Final = frozenset({"GET", "HEAD"})
 IDEMPOTENT_METHODS: Final = frozenset({"GET", "HEAD", "PUT", "DELETE"})
 
@@ -311,12 +312,12 @@ class BaseCalls:
         """Retry an attempt according to the rules in the module docstring."""
         clock = asyncio.get_running_loop().time
         began, end = clock(), 0.0
-        backoff = Backoff()
+        pauses = Backoff()
         while True:
             try:
                 result = await attempt()
             except (UnavailableError, StaleError, RateLimitedError) as error:
-                pause = backoff.next(error)
+                pause = pauses.next(error)
                 waits_since = began if isinstance(error, ResponseTimeoutError) else clock()
                 end = end or waits_since + self._retry_timeout_s
                 if clock() + pause > end or not await self._should_retry(error, is_repeatable):
@@ -361,18 +362,17 @@ class _ServerConfig(msgspec.Struct, frozen=True):
 
 
 class Backoff:
-    """Computes retry delays with exponential backoff and jitter."""
+    """The retry delays of one operation."""
 
     def __init__(self) -> None:
-        self._pause_s = FIRST_PAUSE_S
+        self._failures = 0
 
     def next(self, error: AeorError | None = None) -> float:
         """Return the server's retry delay if it is nonzero, or else the next backoff delay."""
         if error is not None and error.retry_after:
             return float(error.retry_after)
-        pause = self._pause_s
-        self._pause_s = min(MAX_PAUSE_S, 2 * pause)
-        return pause * (0.5 + randomness.fraction())
+        self._failures += 1
+        return backoff(self._failures, FIRST_PAUSE_S, MAX_PAUSE_S, randomness.fraction())
 
 
 def url_path(prefix: str, path: str) -> str:

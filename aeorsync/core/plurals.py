@@ -1,6 +1,9 @@
-"""Formats counts for messages."""
+"""Formats counts and sizes for messages."""
 
 from collections.abc import Sequence
+from typing import Final
+
+_SIZE_UNITS: Final = ("bytes", "kB", "MB", "GB", "TB", "PB", "EB")
 
 
 def format_count(number: int, noun: str, plural: str | None = None) -> str:
@@ -8,6 +11,15 @@ def format_count(number: int, noun: str, plural: str | None = None) -> str:
     if number == 1:
         return f"{number:,} {noun}"
     return f"{number:,} {plural or noun + 's'}"
+
+
+def format_size(size: int) -> str:
+    """Return a number of bytes in a decimal unit, like ``999 bytes`` or ``4.1 GB``."""
+    digits = len(str(abs(size)))
+    power = min((digits - 1) // 3, len(_SIZE_UNITS) - 1)
+    if power == 0:
+        return format_count(size, "byte")
+    return f"{size / 1000**power:,.1f} {_SIZE_UNITS[power]}"
 
 
 def join_first(names: Sequence[str], limit: int, total: int | None = None) -> str:

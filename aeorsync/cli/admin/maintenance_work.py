@@ -15,7 +15,6 @@ from typing import Final
 import msgspec
 import typer
 from rich.console import Console
-from rich.filesize import decimal
 from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 from rich.text import Text
 
@@ -24,7 +23,7 @@ from aeorsync.cli.printing import print_remark, print_text, print_warning
 from aeorsync.config.settings import Exit, load
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import SYSTEM
-from aeorsync.core.plurals import format_count
+from aeorsync.core.plurals import format_count, format_size
 from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, StartupError
 from aeorsync.node.storage.backup.destination import is_backup, refusal, repair_marker
 from aeorsync.node.storage.backup.inspection import (
@@ -146,7 +145,7 @@ def export(
     if as_json:
         print_json({**asdict(done), "file": str(file)})
         return
-    print_text(f"{file}: {done.entries} entries, {done.chunks} chunks, {decimal(done.size)}")
+    print_text(f"{file}: {done.entries} entries, {done.chunks} chunks, {format_size(done.size)}")
     if done.forgotten:
         print_text(
             "The export omits "
@@ -278,7 +277,7 @@ def show_progress(*, as_json: bool) -> Iterator[Tell]:
 
 
 def _print_gc_result(found: CollectionResult, *, dry_run: bool) -> None:
-    size, freed = decimal(found.chunk_bytes), decimal(found.freed_bytes)
+    size, freed = format_size(found.chunk_bytes), format_size(found.freed_bytes)
     would = "would be " if dry_run else ""
     print_text(f"{found.live_entries} entries, {found.versions} versions examined")
     print_text(f"{found.chunks} chunks ({size}) and {found.nodes} tree nodes {would}collected")
@@ -294,7 +293,7 @@ def _print_gc_result(found: CollectionResult, *, dry_run: bool) -> None:
 
 
 def _print_verify_result(found: VerificationResult, *, repair: bool, is_backup: bool) -> None:
-    size = decimal(found.chunk_bytes)
+    size = format_size(found.chunk_bytes)
     print_text(
         f"{found.chunks} chunks ({size}), {found.nodes} tree nodes, {found.files} files read"
     )

@@ -6,11 +6,12 @@ from urllib.parse import quote
 from rich.text import Text
 
 from aeorsync.cli.living_node import at_living_node
-from aeorsync.cli.output.text import aligned_lines, format_size
+from aeorsync.cli.output.text import aligned_lines
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.requests import send_request
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
+from aeorsync.core.plurals import format_size
 from aeorsync.errors import NotFoundError
 
 if TYPE_CHECKING:

@@ -9,12 +9,12 @@ from rich.text import Text
 from aeorsync.cli.attention import fetch_attention, render_attention
 from aeorsync.cli.cluster.safety import fetch_safety, node_names, render_answer, render_nodes
 from aeorsync.cli.output.tables import format_duration, is_incoming_only, name_cell, peer_name
-from aeorsync.cli.output.text import format_size, join_printable, make_table
+from aeorsync.cli.output.text import join_printable, make_table
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.hints import ADD_SERVER_ADVICE
 from aeorsync.config.requests import JsonResponse, send_request
 from aeorsync.config.settings import TargetNode
-from aeorsync.core.plurals import format_count, join_first
+from aeorsync.core.plurals import format_count, format_size, join_first
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.attention import explain_old_key

@@ -11,13 +11,13 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from aeorsync.cli.output.tables import format_duration, name_cell
-from aeorsync.cli.output.text import format_size, make_table
+from aeorsync.cli.output.text import make_table
 from aeorsync.cli.printing import print_escaped_warning
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.requests import send_request
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
-from aeorsync.core.plurals import format_count, join_first
+from aeorsync.core.plurals import format_count, format_size, join_first
 from aeorsync.errors import NotFoundError
 
 if TYPE_CHECKING:

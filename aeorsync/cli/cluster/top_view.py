@@ -10,7 +10,6 @@ from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING, ClassVar, Final, cast
 
 import typer
-from rich.filesize import decimal
 from rich.text import Text
 from textual.app import App, ComposeResult
 from textual.binding import Binding, BindingType
@@ -40,7 +39,7 @@ from aeorsync.client.model import Conflict, Event
 from aeorsync.config.requests import JsonResponse, error_text, send_request
 from aeorsync.config.roaming import roaming_for
 from aeorsync.config.settings import TargetNode, has_display
-from aeorsync.core.plurals import format_count
+from aeorsync.core.plurals import format_count, format_size
 from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import wait_for_event
@@ -133,7 +132,7 @@ def _format_transfer_progress(connection: JsonOf[PeerState] | None) -> str:
     if not running:
         return ""
     done, total = running["files_done"], running["files_total"]
-    size = f"{decimal(running['bytes_done'])} of {decimal(running['bytes_total'])}"
+    size = f"{format_size(running['bytes_done'])} of {format_size(running['bytes_total'])}"
     return f"{done:,} of {total:,} files, {size}  {escape_unprintable(running['path'] or '')}"
 
 

@@ -16,7 +16,6 @@ from aeorsync.cli.files.diff_output import MAX_DIFF_BYTES, print_diff
 from aeorsync.cli.output.text import (
     aligned_lines,
     author_name,
-    format_size,
     format_time,
     print_json,
     print_lines,
@@ -42,7 +41,7 @@ from aeorsync.config.values import CommandError
 from aeorsync.core.globs import Glob
 from aeorsync.core.labels import ROOT_NAME
 from aeorsync.core.paths import TreePath, is_inside
-from aeorsync.core.plurals import format_count
+from aeorsync.core.plurals import format_count, format_size
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.runtime.redact import escape_unprintable

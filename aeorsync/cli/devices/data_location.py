@@ -11,11 +11,11 @@ import typer
 
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.output.text import format_size
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError, RawValue
 from aeorsync.config.xdg import app_directory, data_variable
+from aeorsync.core.plurals import format_size
 from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.runtime import durable, presence
 from aeorsync.system import user, volumes

@@ -10,13 +10,14 @@ from typing import TYPE_CHECKING, Final
 from aeorsync.cli.devices.nesting import folders_on
 from aeorsync.cli.file_client import is_folder, run_with_client
 from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.output.text import format_size, make_console
+from aeorsync.cli.output.text import make_console
 from aeorsync.cli.people.requests import fetch_person
 from aeorsync.cli.printing import print_notice
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError, has_forbidden_character
 from aeorsync.core.paths import ROOT, TreePath, is_inside, parse
+from aeorsync.core.plurals import format_size
 from aeorsync.device.folder.model.remote import RemoteScope
 from aeorsync.device.service.selection import exclusion_pattern
 from aeorsync.device.service.user_records import user_registry

@@ -18,14 +18,13 @@ from msgspec.structs import replace
 
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.devices.logins import is_on_server, server_of
-from aeorsync.cli.output.text import format_size
 from aeorsync.cli.printing import print_notice
 from aeorsync.config import folders, settings_file
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.requests import to_command_error
 from aeorsync.config.settings import TargetNode
 from aeorsync.core.paths import TreePath, is_inside
-from aeorsync.core.plurals import format_count
+from aeorsync.core.plurals import format_count, format_size
 from aeorsync.core.reconcile import Direction
 from aeorsync.device.folder.disk.identity import is_same_folder_at_new_path
 from aeorsync.device.folder.download.free_space import KeptFile

@@ -11,12 +11,13 @@ from aeorsync.cli.devices.needed_space import SizedFile, total_size, without_clo
 from aeorsync.cli.devices.nesting import folders_on
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.output.text import format_size, make_console
+from aeorsync.cli.output.text import make_console
 from aeorsync.cli.printing import print_notice
 from aeorsync.config.requests import send_request
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import ROOT, TreePath
+from aeorsync.core.plurals import format_size
 from aeorsync.errors import AeorError
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.disk_reserve import disk_reserve

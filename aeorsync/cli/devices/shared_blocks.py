@@ -7,10 +7,11 @@ from typing import Final
 import msgspec
 from rich.text import Text
 
-from aeorsync.cli.output.text import format_size, printable_text
+from aeorsync.cli.output.text import printable_text
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.requests import to_command_error
 from aeorsync.config.settings import TargetNode
+from aeorsync.core.plurals import format_size
 from aeorsync.device.folder.ledger.registry import FolderRecord
 from aeorsync.device.folder.lending.measure import Sharing, measure
 from aeorsync.device.folder.lending.switch import has_lent_all, is_lending, request_lending

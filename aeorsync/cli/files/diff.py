@@ -6,7 +6,6 @@ from aeorsync.cli.commands import Commands, UsageError, option
 from aeorsync.cli.file_client import parse_at_option
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.output.text import (
-    format_size,
     format_time,
 )
 from aeorsync.cli.path_arguments import resolve_path
@@ -14,6 +13,7 @@ from aeorsync.cli.printing import print_text
 from aeorsync.cli.private.opening import read_path
 from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.values import CommandError
+from aeorsync.core.plurals import format_size
 from aeorsync.errors import NotFoundError
 
 if TYPE_CHECKING:

@@ -3,8 +3,8 @@
 import difflib
 from typing import Final
 
-from aeorsync.cli.output.text import format_size
 from aeorsync.cli.printing import print_text
+from aeorsync.core.plurals import format_size
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.limits import MIB
 

@@ -10,10 +10,11 @@ from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import ForkOption, SnapshotOption
 from aeorsync.cli.files.completion import path_argument
 from aeorsync.cli.files.joining_node import warn_if_node_is_joining
-from aeorsync.cli.output.text import aligned_lines, format_size, styled_name
+from aeorsync.cli.output.text import aligned_lines, styled_name
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import read_path
 from aeorsync.cli.server_options import RequestOptions
+from aeorsync.core.plurals import format_size
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
 
 if TYPE_CHECKING:

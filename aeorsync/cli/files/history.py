@@ -17,7 +17,6 @@ from aeorsync.cli.files.timeline import timeline_lines
 from aeorsync.cli.output.text import (
     aligned_lines,
     author_name,
-    format_size,
     join_printable,
     print_json,
     print_lines,
@@ -29,6 +28,7 @@ from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
+from aeorsync.core.plurals import format_size
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime.command_lines import command_line

@@ -25,7 +25,6 @@ from aeorsync.cli.files.joining_node import warn_if_node_is_joining
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.output.text import (
     aligned_lines,
-    format_size,
     format_time,
     join_printable,
     print_json,
@@ -40,7 +39,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.equivalent_paths import unicode_spellings
 from aeorsync.core.paths import name_sort_key
-from aeorsync.core.plurals import format_count, join_first
+from aeorsync.core.plurals import format_count, format_size, join_first
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime.redact import escape_unprintable
 

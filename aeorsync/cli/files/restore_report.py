@@ -12,13 +12,12 @@ from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.output.text import (
     aligned_lines,
-    format_size,
     printable_text,
     skipped_private_lines,
 )
 from aeorsync.config.values import CommandError
 from aeorsync.core.dicts import group_pairs, without_keys
-from aeorsync.core.plurals import format_count
+from aeorsync.core.plurals import format_count, format_size
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.redact import escape_unprintable
 

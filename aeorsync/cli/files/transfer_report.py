@@ -19,12 +19,12 @@ from rich.progress import (
     TransferSpeedColumn,
 )
 
-from aeorsync.cli.output.text import format_size, make_console, print_json
+from aeorsync.cli.output.text import make_console, print_json
 from aeorsync.cli.printing import print_remark, print_warning
 from aeorsync.config.requests import error_text
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
-from aeorsync.core.plurals import format_count
+from aeorsync.core.plurals import format_count, format_size
 from aeorsync.errors import (
     AeorError,
     DeniedError,

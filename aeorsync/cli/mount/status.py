@@ -5,7 +5,6 @@ from contextlib import suppress
 from typing import Any, Final
 
 from msgspec.structs import replace
-from rich.filesize import decimal
 from rich.text import Text
 
 from aeorsync.cli.sync.status import (
@@ -18,6 +17,7 @@ from aeorsync.cli.sync.status import (
     worst_exit_code,
 )
 from aeorsync.config.xdg import app_directory
+from aeorsync.core.plurals import format_size
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.ledger.registry import FolderState, StatusRecord
 from aeorsync.device.service.attention import read_attention
@@ -108,7 +108,7 @@ def _storage_lines(state: MountState) -> list[str]:
     lines = [f"pinned {redact(pin) or '(everything)'}" for pin in pins[:_MAX_PINS_SHOWN]]
     if len(pins) > _MAX_PINS_SHOWN:
         lines.append(f"... and {len(pins) - _MAX_PINS_SHOWN} more; --json lists them")
-    return [*lines, f"{decimal(state.settings.cache_bytes)} cached"]
+    return [*lines, f"{format_size(state.settings.cache_bytes)} cached"]
 
 
 def _read_pins(state: MountState) -> list[str]:

@@ -10,7 +10,6 @@ from typing import Any, Final, Literal
 
 from rich.box import SIMPLE_HEAD
 from rich.console import Console, Group, RenderableType
-from rich.filesize import decimal
 from rich.table import Table
 from rich.text import Text
 
@@ -133,11 +132,6 @@ def in_local_zone(moment: datetime) -> datetime:
     except OSError:  # Windows knows no local time before 1970 or after 3000
         zone = utc_datetime(_EARLIEST_LOCAL_TIME_MS).astimezone().tzinfo
         return moment.astimezone(zone) if moment.tzinfo else moment.replace(tzinfo=zone)
-
-
-def format_size(count: int) -> str:
-    """Return a number of bytes as text."""
-    return decimal(count)
 
 
 def join_printable(texts: Iterable[str]) -> str:

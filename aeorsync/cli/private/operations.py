@@ -13,7 +13,6 @@ from aeorsync.cli.files.transfer_report import progress_bar
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import (
     aligned_lines,
-    format_size,
     join_printable,
     print_json,
     print_lines,
@@ -32,7 +31,7 @@ from aeorsync.client.private.vault import StoredSlot
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import path_to_literal_glob
-from aeorsync.core.plurals import format_count
+from aeorsync.core.plurals import format_count, format_size
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.command_lines import command_line

@@ -17,7 +17,6 @@ from typing import Final, Self
 
 from rich.cells import cell_len
 from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
-from rich.filesize import decimal
 from rich.live import Live
 from rich.progress_bar import ProgressBar
 from rich.table import Table
@@ -27,6 +26,7 @@ from aeorsync.cli.output.wrapping import wrap_words
 from aeorsync.cli.sync import messages
 from aeorsync.cli.sync.messages import StyledLine
 from aeorsync.cli.sync.screen import REDRAWS_PER_S, LineScreen
+from aeorsync.core.plurals import format_size
 from aeorsync.device.folder.model import events
 from aeorsync.device.folder.model.events import Event, Phase
 from aeorsync.device.service.screen import Screen
@@ -231,9 +231,12 @@ class ProgressRow:
         yield "files", f"{progress.files_done:,}{total} files"
         files_rate, bytes_rate = self._transfer_rates()
         if progress.bytes_total:
-            yield "bytes", f"{decimal(progress.bytes_done)}/{decimal(progress.bytes_total)}"
+            yield (
+                "bytes",
+                f"{format_size(progress.bytes_done)}/{format_size(progress.bytes_total)}",
+            )
             if bytes_rate:
-                yield "rate", f"{decimal(int(bytes_rate))}/s"
+                yield "rate", f"{format_size(int(bytes_rate))}/s"
                 bytes_left = progress.bytes_total - progress.bytes_done
                 yield "time", _format_time_left(bytes_left / bytes_rate)
         elif files_rate and progress.files_total:

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from aeorsync.core.plurals import format_size
 from aeorsync.device.folder.model import events
 from aeorsync.device.folder.model.events import Event, Outcome, Side
 from aeorsync.device.service.folder_status import describe_pause
@@ -101,7 +102,7 @@ def format_pass_summary(outcome: Outcome, conflicts: int) -> StyledLine:
         text += f", {outcome.moved} of them moved"
     sent = outcome.bytes_sent, outcome.bytes_received
     if any(sent):
-        text += f"; {_format_size(sent[0])} sent, {_format_size(sent[1])} received"
+        text += f"; {format_size(sent[0])} sent, {format_size(sent[1])} received"
     words = [(f"{text} ({outcome.seconds:.1f} s)", "")]
     for count, noun, style in (
         (conflicts, "conflict", "yellow"),
@@ -125,12 +126,6 @@ def _event_name(kind: type[Event]) -> str:
     return _WORD_START.sub("-", kind.__name__).lower()
 
 
-def _format_size(size: int) -> str:
-    from rich.filesize import decimal  # noqa: PLC0415  # not needed when there is nothing to do
-
-    return decimal(size)
-
-
 def _format_action_line(what: str, path: str, size: int = 0) -> StyledLine:
-    size_words = [(f" ({_format_size(size)})", "dim")] if size else []
+    size_words = [(f" ({format_size(size)})", "dim")] if size else []
     return [(what, "bold"), (f" {redact(path)}", ""), *size_words]

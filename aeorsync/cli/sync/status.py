@@ -10,7 +10,6 @@ from typing import Any, Final
 
 import msgspec
 from rich.console import Console
-from rich.filesize import decimal
 from rich.text import Text
 
 from aeorsync.cli.commands import UsageError
@@ -25,6 +24,7 @@ from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import is_unconfigured, stored_ca_file
 from aeorsync.config.values import RawValue
 from aeorsync.config.xdg import app_directory
+from aeorsync.core.plurals import format_size
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.ledger.private_key import compute_state_code, read_key
 from aeorsync.device.folder.ledger.registry import (
@@ -307,7 +307,7 @@ def _describe_state(stored: StatusRecord, client: ClientState) -> str:
                 text += ", except for the paths below"
         case FolderState.WAITING:
             count = max(stored.waiting, stored.problem_count)
-            left = f", {decimal(stored.bytes_left)} to go" if stored.bytes_left else ""
+            left = f", {format_size(stored.bytes_left)} to go" if stored.bytes_left else ""
             text = "not in sync yet" + f": {count} path{'s' * (count != 1)}{left}" * bool(count)
         case FolderState.CONFLICTS:
             text = "in sync, " * is_current + f"{stored.conflict_count} in conflict"
@@ -338,7 +338,7 @@ def _strip_ago(since: str) -> str:
 
 def _format_transferred(late: DelayedPath) -> str:
     """Return how much of a large file was transferred."""
-    return f": {decimal(late.done)} of {decimal(late.size)}" if late.size else ""
+    return f": {format_size(late.done)} of {format_size(late.size)}" if late.size else ""
 
 
 def _and_more_line(count: int, shown: int) -> Iterator[Text]:

@@ -17,8 +17,6 @@ from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency.backoff import backoff
 from aeorsync.runtime.log import get_logger
 
-__all__ = ["BASE_S", "CAP_S", "Supervisor", "backoff"]
-
 BASE_S = 0.5
 CAP_S = 60.0
 

@@ -38,13 +38,28 @@ def test_brackets_are_not_interpreted_as_markup(capsys: pytest.CaptureFixture[st
     assert "[bold]b" in shown
 
 
-def test_counts_times_and_sizes_are_human_readable() -> None:
+def test_counts_and_times_are_human_readable() -> None:
     assert plurals.format_count(1, "file") == "1 file"
     assert plurals.format_count(2_000, "file") == "2,000 files"
     assert plurals.format_count(0, "path", "paths there") == "0 paths there"
     assert words.format_time(0) == ""
     assert len(words.format_time(1_700_000_000_000)) == 19
-    assert words.format_size(30_000_000) == "30.0 MB"
+
+
+@pytest.mark.parametrize(
+    ("size", "text"),
+    [
+        (0, "0 bytes"),
+        (1, "1 byte"),
+        (999, "999 bytes"),
+        (1000, "1.0 kB"),
+        (30_000_000, "30.0 MB"),
+        (4_100_000_000, "4.1 GB"),
+        (2_500_000_000_000_000, "2.5 PB"),
+    ],
+)
+def test_sizes_are_formatted_in_rounded_units(size: int, text: str) -> None:
+    assert plurals.format_size(size) == text
 
 
 def test_a_command_with_a_url_stays_in_one_piece_after_its_label(monkeypatch, capsys):

@@ -14,7 +14,7 @@ from aeorsync.errors import AeorError, DiskFullError, UnavailableError
 from aeorsync.node.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.node.storage.maintenance.verify import verify
 from aeorsync.node.storage.repository import Repository
-from aeorsync.node.storage.store import disk_space, packs
+from aeorsync.node.storage.store import packs
 from aeorsync.node.storage.store.disk_space import DiskSpace, DiskUsage
 from tests.storage.stores import pack_files, raise_no_space
 from tests.support.cluster.cycles import put_large, random_bytes, remove
@@ -230,11 +230,3 @@ def test_disk_with_unknown_free_space_rejects_nothing(tmp_path: Path) -> None:
     found.claim_bytes(MIB)
     found.maintain_reserve()
     assert found.available_bytes() > 1 << 50
-
-
-@pytest.mark.parametrize(
-    ("size", "text"),
-    [(0, "0 bytes"), (999, "999 bytes"), (1000, "1.0 kB"), (4_100_000_000, "4.1 GB")],
-)
-def test_sizes_are_formatted_in_rounded_units(size: int, text: str) -> None:
-    assert disk_space.format_size(size) == text

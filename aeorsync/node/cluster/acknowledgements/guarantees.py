@@ -15,6 +15,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.core.paths import ROOT, TreePath, from_key, to_key
+from aeorsync.core.plurals import format_size
 from aeorsync.core.replication.consistency import (
     Level,
     is_level_satisfied,
@@ -37,7 +38,6 @@ from aeorsync.node.cluster.members.roster import Roster
 from aeorsync.node.cluster.peers.scope import PeerScope, scope_for_node
 from aeorsync.node.storage.commit.writer import Committed
 from aeorsync.node.storage.records.roles import Roles
-from aeorsync.node.storage.store.disk_space import format_size
 from aeorsync.node.storage.tree.views import is_system_key
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock

@@ -53,8 +53,8 @@ from aeorsync.node.cluster.pull.cycle import CycleReport, PeerContext, run_cycle
 from aeorsync.node.cluster.push import PushReport, run_push
 from aeorsync.node.cluster.repair import RepairReport, run_repair
 from aeorsync.node.storage.commit.writer import Committed
+from aeorsync.runtime.concurrency.backoff import backoff
 from aeorsync.runtime.concurrency.bus import Listener
-from aeorsync.runtime.concurrency.supervisor import backoff
 from aeorsync.runtime.concurrency.task_group import loop_time, task_group, wait_for_event
 from aeorsync.runtime.log import get_logger
 from aeorsync.wire.peers import SyncAcknowledgement

@@ -75,7 +75,7 @@ from aeorsync.node.storage.repository import Repository
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
-from aeorsync.runtime.concurrency.supervisor import backoff
+from aeorsync.runtime.concurrency.backoff import backoff
 from aeorsync.runtime.concurrency.task_group import (
     loop_time,
     task_group,

@@ -9,10 +9,9 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from aeorsync.core.plurals import format_count, join_first
+from aeorsync.core.plurals import format_count, format_size, join_first
 from aeorsync.node.cluster.safety.table import AgedReport, has_connection
 from aeorsync.node.cluster.safety.tally import Counts, Tally
-from aeorsync.node.storage.store.disk_space import format_size
 from aeorsync.wire.node_reports import BatchProgress, NodeReport, Shortfall
 
 _MAX_NAMES: Final = 3

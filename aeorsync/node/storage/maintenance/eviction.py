@@ -27,7 +27,7 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.core.chunks.packed import in_windows
-from aeorsync.core.plurals import format_count
+from aeorsync.core.plurals import format_count, format_size
 from aeorsync.core.times import DAY_MS, HOUR_MS, utc_datetime
 from aeorsync.node.storage.chunk_access import file_chunk_ids
 from aeorsync.node.storage.maintenance.marking import GarbageMarker
@@ -35,7 +35,6 @@ from aeorsync.node.storage.maintenance.thinning import BATCH, ReplacedVersion, r
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.snapshots.snapshots import retained_roots
 from aeorsync.node.storage.store.base import MAINTENANCE_NOTES
-from aeorsync.node.storage.store.disk_space import format_size
 from aeorsync.node.storage.store.local_records import DECIMAL, LocalRecord, as_json
 from aeorsync.node.storage.tree.views import View
 from aeorsync.runtime import randomness

@@ -19,6 +19,7 @@ from typing import Concatenate, Final, Protocol
 
 import msgspec
 
+from aeorsync.core.plurals import format_size
 from aeorsync.errors import DiskFullError, UnavailableError
 from aeorsync.runtime import clock
 from aeorsync.runtime.clock import WallClock
@@ -37,7 +38,6 @@ _MAX_QUOTA_BACKOFF_S: Final = 600.0
 """Initial and maximum seconds for which a suspected quota is assumed. See `record_full_disk`."""
 _RELEASE_POLL_S: Final = 0.2
 _MAX_RELEASE_POLLS: Final = 25
-_UNITS: Final = ("bytes", "kB", "MB", "GB", "TB")
 _ADVICE: Final = (
     "the node keeps its files and their last good versions, and accepts uploads again once an"
     " administrator frees space (see aeorsync status and docs/guide/troubleshooting.md)"
@@ -250,12 +250,6 @@ def no_space_message(size: int, available: int) -> str:
     return (
         f"{NO_SPACE_REASON}: {format_size(size)} needed, {format_size(available)} free for files"
     )
-
-
-def format_size(size: int) -> str:
-    """Format a number of bytes for display."""
-    power = min((len(str(size)) - 1) // 3, len(_UNITS) - 1)
-    return f"{size / 1000**power:.{min(power, 1)}f} {_UNITS[power]}"
 
 
 class DiskUsage(msgspec.Struct, frozen=True):

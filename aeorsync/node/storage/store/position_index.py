@@ -17,10 +17,11 @@ import sqlite3
 from collections.abc import Iterator
 from typing import Final
 
+from aeorsync.core.plurals import format_size
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.node.storage.store.base import ChunkPosition
 from aeorsync.node.storage.store.database import Database
-from aeorsync.node.storage.store.disk_space import DiskSpace, format_size
+from aeorsync.node.storage.store.disk_space import DiskSpace
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.progress import Progress, ignore_progress
 
