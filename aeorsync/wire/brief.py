@@ -1,18 +1,13 @@
 """Shortens the exchanges between nodes with brief responses and inline files. Sans-I/O.
 
-    POST /sync/clock?brief=true     the response is `BriefClock` as msgpack
-    GET /sync/events?brief=true     the event ``hello`` has only ``seq``
-    POST /sync/diff?same=MARK       if nothing changed since the cursor, the framed response is
-                                    only END `UnchangedReply`. MARK is a digest of the root and
-                                    knowledge vector that came with the cursor, which must be
-                                    unchanged.
-    POST /sync/diff?along=ROOT      the framed response has inline files: CHUNK frames before END,
-                                    with small files that were written on the responding node.
-                                    ROOT is a prefix of the requesting node's root; if the other
-                                    root has the same prefix, there are no inline files.
-
-Only older nodes request the first two. A node that does not support the other two ignores them,
-and the requesting node understands both kinds of response.
+POST /sync/diff?same=MARK       if nothing changed since the cursor, the framed response is
+                                only END `UnchangedReply`. MARK is a digest of the root and
+                                knowledge vector that came with the cursor, which must be
+                                unchanged.
+POST /sync/diff?along=ROOT      the framed response has inline files: CHUNK frames before END,
+                                with small files that were written on the responding node.
+                                ROOT is a prefix of the requesting node's root; if the other
+                                root has the same prefix, there are no inline files.
 """
 
 from typing import Final, NamedTuple
@@ -26,22 +21,6 @@ from aeorsync.core.versions import Vector
 _DIGEST_SIZE = 8
 ROOT_PREFIX_DIGITS: Final = 16
 """Hex digits of a root in ``along``: enough to see whether both nodes have the same tree."""
-
-
-class BriefClock(msgspec.Struct, frozen=True, array_like=True):
-    """The brief response to a clock probe; see `wire.peers.ClockReply`."""
-
-    t1: int
-    t2: int
-    node_id: int
-    database: int
-    version: str = ""
-
-
-class BriefHello(msgspec.Struct, frozen=True):
-    """The brief first event of a stream; see `wire.peers.HelloEvent`."""
-
-    seq: int
 
 
 class UnchangedReply(msgspec.Struct, frozen=True):

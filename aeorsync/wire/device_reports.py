@@ -193,7 +193,6 @@ class ExchangeReply(msgspec.Struct, frozen=True, kw_only=True):
         revision: The value of ``after`` for the next request.
         has_more: Whether more reports follow this page.
         will_push: Whether this node sends new reports to the caller, which then need not poll.
-        attention: What needs attention on this node itself. Empty if filters limit the caller.
     """
 
     reports: ReportPage
@@ -201,7 +200,6 @@ class ExchangeReply(msgspec.Struct, frozen=True, kw_only=True):
     revision: Count
     has_more: bool
     will_push: bool
-    attention: list[AttentionItem] = []
 
 
 class FolderStatus(msgspec.Struct, frozen=True, kw_only=True):

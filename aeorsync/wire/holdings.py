@@ -39,15 +39,14 @@ class HoldingReply(msgspec.Struct, frozen=True):
             that belong on it.
         lost: The indexes in ``files`` of the deleted files and old versions that belong on the
             responding node, but that no node could provide. The caller need not wait for them.
-            Null from a node that does not fetch such versions.
         cuts: For each item of ``held``, fingerprints of the chunk lists in which the node stores
-            the content. Null from a node that does not report them.
+            the content.
     """
 
     held: list[int]
     whole: list[int] = []
-    lost: list[int] | None = None
-    cuts: list[list[str]] | None = None
+    lost: list[int] = []
+    cuts: list[list[str]] = []
 
 
 class FetchPastRequest(RequestBody):

@@ -66,8 +66,7 @@ class PurgingNode(msgspec.Struct, frozen=True):
         done: Whether the node has removed all purged data.
         left: The work that remains or that the node is waiting for. Null if it has not reported.
         is_linked: Whether the responding node can currently reach the node.
-        is_older: Whether the node is reachable, has not reported for a minute, and runs a version
-            that does not support purges. It keeps the path's history and data for a while.
+        is_older: Always false.
     """
 
     node_id: int

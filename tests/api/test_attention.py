@@ -10,12 +10,13 @@ import pytest
 
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.errors import CorruptError
-from aeorsync.node.api.attention import access_entries, cluster_entries, node_entries
+from aeorsync.node.api.attention import access_entries, node_entries
 from aeorsync.node.api.state import damaged_files
 from aeorsync.node.api.state.backups import BackupMonitor
 from aeorsync.node.storage.backup.state import BackupState, write_state
 from aeorsync.node.storage.content import files as content_files
 from aeorsync.wire.attention import AttentionItem
+from aeorsync.wire.node_reports import NodeReport
 from aeorsync.wire.peer_states import PeerState, SyncStatus
 from aeorsync.wire.public_address import PublicAddressStatus
 from tests.api.report_requests import report_body
@@ -276,11 +277,12 @@ def test_trouble_of_a_peer_is_listed_while_it_is_connected(
     call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     entry = AttentionItem(id="disk-full", kind="disk", text="Full.")
-    call.here.node.feature_state(cluster_entries.PeerEntries).by_node_id[2] = [entry]
-    set_peer(call, monkeypatch, state="active")
+    reports = call.here.node.member.reports
+    reports.members |= {2}
+    reports.record_heartbeat(2, NodeReport(attention=(entry,)), "")
     monkeypatch.setattr(call.here.node.member, "node_names", lambda: {2: "attic"})
     assert attention(call)[0]["text"] == "On the node attic: Full."
-    set_peer(call, monkeypatch)
+    reports.record_disconnect(2)
     assert attention(call) == []
 
 

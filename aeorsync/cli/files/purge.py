@@ -396,8 +396,6 @@ def _unfinished_nodes(purge: JsonOf[PurgeState]) -> list[JsonOf[PurgingNode]]:
 def describe_pending_node(one: JsonOf[PurgingNode]) -> str:
     """Return why a node has not removed everything yet."""
     name = escape_unprintable(str(one["name"] or one["node_id"]))
-    if one["is_older"]:
-        return f"{name} is too old to purge: upgrade it"
     if not one["is_linked"]:
         return f"{name} is offline and will purge when it reconnects"
     if not one["left"]:

@@ -3,7 +3,6 @@
 One request between two nodes carries new reports in both directions. A node sends it to each peer
 when their connection opens, and whenever it has new reports. It also polls a peer that cannot
 connect back. Relayed reports are passed on, so they reach nodes without a direct connection.
-The reply also says what needs attention on the peer, so that administrators see it on every node.
 
 A peer receives only the reports about paths that its filters allow. Nodes of older releases refuse
 the request, and are asked again only rarely.
@@ -19,9 +18,7 @@ from uuid import UUID
 import msgspec
 
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
-from aeorsync.node.api.attention.cluster_entries import PeerEntries
 from aeorsync.node.api.attention.listing import list_for_report
-from aeorsync.node.api.attention.node_entries import list_own_entries
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.request.credentials import caller_node_id
 from aeorsync.node.api.state.device_reports import Now
@@ -74,9 +71,6 @@ async def exchange_reports(call: Call) -> Json[ExchangeReply]:
     table.add_relayed(request.reports, now, node.repository.head.seq, peer_id)
     after = request.after if request.table_id == table.table_id else 0
     reports, revision = table.page_after(after, now, peer_id, _path_filter(node, peer_id))
-    attention = []
-    if scope_for_node(peer_id, node.member.connections.records()).is_everything:
-        attention = await list_own_entries(node)  # they may name any file
     return json_response(
         ExchangeReply(
             reports=reports,
@@ -84,7 +78,6 @@ async def exchange_reports(call: Call) -> Json[ExchangeReply]:
             revision=revision,
             has_more=revision < table.revision,
             will_push=peer_id in _active_peers(node),
-            attention=attention,
         )
     )
 
@@ -150,7 +143,6 @@ class PeerExchange:
         table.add_relayed(
             reply.reports, Now.read(node.wall), node.repository.head.seq, self.peer_id
         )
-        node.feature_state(PeerEntries).by_node_id[self.peer_id] = reply.attention
         has_restarted = self._table_id not in {None, reply.table_id}
         self._sent_revision = 0 if has_restarted else revision
         self._table_id, self._received_revision = reply.table_id, reply.revision

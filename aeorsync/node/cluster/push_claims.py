@@ -2,8 +2,7 @@
 
 The response to an offer names only the chunks that this node has claimed for that sender
 (`cluster.pull.downloads`). The sender uploads them and repeats its offer, which ends the claim and
-begins the next. If other sources are sending all that is left, the response waits for them. Older
-senders need no change, because they have always repeated an offer until nothing was missing.
+begins the next. If other sources are sending all that is left, the response waits for them.
 
 Nothing is claimed for a peer that this node pulls from, which pushes only if a user asks it to.
 An upload cannot be cancelled. If its claim is taken over, its chunks may arrive twice.

@@ -6,7 +6,6 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import httpx
-import msgspec
 import pytest
 
 from aeorsync.core.addresses import parse_address
@@ -15,7 +14,6 @@ from aeorsync.errors import NotFoundError
 from aeorsync.node.cluster.members.absence import MissedDeletionGuard
 from aeorsync.node.cluster.peers.records import PeerConnectionRemoval, parse_peer_settings
 from aeorsync.node.cluster.push_receiver import PushPolicy
-from aeorsync.wire.brief import BriefClock
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.headers import CALLER_URL_HEADER
 from aeorsync.wire.peer_states import Direction, PeerState, SyncStatus, TriggerReport
@@ -241,15 +239,12 @@ def test_wake_passes_on_the_peer_address_and_reports_whether_it_is_linked(
         assert member.addresses[-1] == heard, said
 
 
-def test_clock_probe_returns_two_readings_in_full_or_brief_form(common: NodeClient) -> None:
+def test_clock_probe_returns_two_readings(common: NodeClient) -> None:
     token = common.here.mint(scope=SYNC_SCOPE)
     whole = common.json("POST", "/sync/clock", json={"t0": 5}, token=token)
     assert (whole["t0"], whole["node_id"]) == (5, 7)
     assert whole["database"] == common.repository.database_id
-    reply = common("POST", "/sync/clock?brief=true", json={"t0": 0}, token=token)
-    brief = msgspec.msgpack.decode(reply.content, type=BriefClock)
-    assert (brief.node_id, brief.database, len(reply.content) < 50) == (7, whole["database"], True)
-    assert 1_800_000_000_000 < whole["t1"] < whole["t2"] <= brief.t1 <= brief.t2
+    assert 1_800_000_000_000 < whole["t1"] < whole["t2"]
 
 
 # Joining

@@ -1,14 +1,10 @@
 """Root purges a path permanently, and sees what is affected and which nodes are done."""
 
-from unittest.mock import Mock
-
 import pytest
 
 from aeorsync.core.hashing import chunk_id
-from aeorsync.node.api.files.purge import _node_purge_state
 from aeorsync.node.storage.maintenance.collector import GarbageCollector
 from aeorsync.node.storage.maintenance.purging import PurgeWorker
-from aeorsync.node.storage.records.node_metadata import NodeMetadata
 from tests.api.api_requests import put, snapshot
 from tests.support.api.nodes import EACH_STORE, NodeClient
 
@@ -99,16 +95,3 @@ def test_root_unknown_or_system_path_is_rejected(
     still: NodeClient, path: str, status: int
 ) -> None:
     assert still.status("POST", "/system/purges", json={"path": path}) == status
-
-
-@pytest.mark.parametrize(
-    ("version", "is_older"), [("0.1.0", True), ("0.2.0", False), ("0.10.0", False), ("", False)]
-)
-def test_a_silent_node_is_too_old_only_if_its_version_has_no_purges(
-    version: str, *, is_older: bool
-) -> None:
-    node = Mock()
-    node.wall.now_ms.return_value = 3_600_000
-    node.member.roster.facts.all.return_value = {2: NodeMetadata("b", version=version)}
-    record = Mock(remaining_work={}, written=Mock(updated=0))
-    assert _node_purge_state(node, record, 2, is_connected=True).is_older is is_older

@@ -2,8 +2,6 @@
 
 import asyncio
 
-import pytest
-
 from aeorsync.node.cluster.connections.cycle_reporter import CycleReporter
 from aeorsync.wire.peers import SyncAcknowledgement, VotingStatus
 from tests.support.cluster.peer import FakePeer
@@ -24,24 +22,14 @@ def sent_lists(peer: FakePeer) -> list[object]:
     return [body.get("lists") or body["taken"]["hears"] for body in peer.json_bodies(CYCLES)]
 
 
-@pytest.mark.parametrize(
-    ("response", "expected"),
-    [
-        (WITH_DIGEST, [[2], "ab", [2, 3], "ab"]),
-        ((200, b'{"noted":0}'), [[2], [2], [2, 3], [2, 3]]),
-    ],
-    ids=["new peer", "old peer"],
-)
-async def test_unchanged_lists_are_replaced_by_the_digest_of_the_peer(
-    peer: FakePeer, response: tuple[int, bytes], expected: list[object]
-) -> None:
-    peer.status[CYCLES], reporter = response, CycleReporter()
+async def test_unchanged_lists_are_replaced_by_the_digest_of_the_peer(peer: FakePeer) -> None:
+    peer.status[CYCLES], reporter = WITH_DIGEST, CycleReporter()
     async with in_background(reporter.run(peer.remote())):
         await acknowledge(reporter, "a", 2)
         await acknowledge(reporter, "b", 2)
         await acknowledge(reporter, "c", 2, 3)
         await acknowledge(reporter, "d", 2, 3)
-    assert sent_lists(peer) == expected
+    assert sent_lists(peer) == [[2], "ab", [2, 3], "ab"]
 
 
 async def test_lists_are_sent_again_immediately_if_the_peer_has_lost_them(peer: FakePeer) -> None:

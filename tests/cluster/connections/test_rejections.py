@@ -22,7 +22,6 @@ def test_a_peer_rejects_until_it_acknowledges_a_cursor() -> None:
     rejections = Rejections()
     rejections.record_peer_pulls([PARTIAL, CLEAN], SyncAcknowledgement(None))
     rejections.record_peer_pulls([CLEAN], None)
-    rejections.record_silent_rejection()
     assert rejections.by_peer == SUMMARY
     rejections.record_peer_pulls([PARTIAL], SyncAcknowledgement("cursor"))
     assert rejections.by_peer is None

@@ -278,18 +278,6 @@ async def test_cycle_reports_are_batched_and_empty_cycles_are_not_reported(
     assert told == [("pull", 1)] * 2
 
 
-async def test_peer_without_cycle_reports_is_sent_only_one(
-    ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(cycle_reporter, "REPORT_DELAY_S", 0)
-    async with run_peer_connection(ours, peer) as connection:
-        for number in range(3):
-            put(peer.repository, f"/{number}", b"1")
-            await connection.wait_for_pull()
-            await until(lambda: peer.requests_to("/sync/cycles"))
-        assert (peer.count("/sync/cycles"), status(connection).total_failures) == (1, 0)
-
-
 # Node 2's changes are pulled from node 3 only if node 2 does not deliver them
 
 

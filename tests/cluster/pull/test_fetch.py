@@ -173,8 +173,7 @@ def test_partial_download_is_released_when_other_writes_fill_the_disk(
 
 @pytest.fixture
 def delta_peer(ours: Repository, theirs: Repository, peer: FakePeer) -> FakePeer:
-    """Return a peer that supports deltas and from which one file was already pulled."""
-    peer.deltas = encode_delta
+    """Return a peer from which one file was already pulled."""
     put_large(theirs, "/f", OLD)
     cycle(ours, peer)
     assert request_kinds(peer) == {IDS_TYPE}, "what replaces nothing has no bases"
@@ -204,7 +203,6 @@ HALVES, LONG = random_bytes(3_000_000), random_bytes(7 * MIB, 3)
 def test_edit_transfers_about_as_many_bytes_as_it_changed(
     ours: Repository, theirs: Repository, peer: FakePeer, old: bytes, new: bytes, most: int
 ) -> None:
-    peer.deltas = encode_delta
     put_large(theirs, "/f", old)
     cycle(ours, peer)
     peer.requests.clear()
@@ -215,15 +213,6 @@ def test_edit_transfers_about_as_many_bytes_as_it_changed(
     assert not ours.missing_chunks(
         [base for one in wants for bases in one.values() for base in bases]
     )
-
-
-def test_peer_without_delta_support_is_sent_no_delta_bases(
-    ours: Repository, theirs: Repository, delta_peer: FakePeer
-) -> None:
-    delta_peer.deltas = None
-    put_large(theirs, "/f", EDITED)
-    assert cycle(ours, delta_peer).bytes > 100_000
-    assert (request_kinds(delta_peer), ours.head.root) == ({IDS_TYPE}, theirs.head.root)
 
 
 LIES: dict[str, Callable[[Delta], Delta]] = {

@@ -17,7 +17,6 @@ from aeorsync.node.storage.commit.sweep_guard import SweepGuard
 from aeorsync.node.storage.maintenance.collector import GarbageCollector
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.store.base import FULL_DISK_GRACE_MS
-from aeorsync.wire.deltas import encode_delta
 from aeorsync.wire.limits import MAX_FILE_CHUNKS
 from tests.cluster.pairs import content_of
 from tests.storage.stores import lose_chunks
@@ -114,7 +113,6 @@ def test_all_received_windows_are_released_when_other_writes_fill_the_disk(
 def test_edits_in_all_windows_arrive_as_deltas(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    peer.deltas = encode_delta
     old = [Random(number).randbytes(8 * PART_SIZE) for number in range(300)]
     new = [b"edited" + part for part in old]
     put_parts(theirs, "/big", old)

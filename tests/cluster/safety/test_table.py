@@ -1,10 +1,8 @@
 """A report counts only while its author confirms it, and reaches only those who need it."""
 
-from aeorsync.node.cluster.safety.exchange import ReportFollower
 from aeorsync.node.cluster.safety.table import ReportTable
 from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.node_reports import NodeReport
-from aeorsync.wire.peers import HelloEvent
 from tests.support.timing.clock import FakeClock
 
 HUB, HOME, CABIN, SHED, BARN = 1, 2, 3, 4, 5
@@ -110,14 +108,3 @@ def test_a_node_whose_disk_hangs_no_longer_claims_its_files():
     table.begin_refresh()
     clock.now += 11 * 60 * 1000
     assert table.reports_for(HOME, is_filtered=False).report.inventory is None
-
-
-def test_a_node_that_returns_with_an_older_release_is_not_taken_for_silent():
-    clock = FakeClock()
-    nodes = tables(clock, STAR)
-    beat(clock, nodes, UPSTREAM + DOWNSTREAM)
-    nodes[HOME].record_disconnect(HUB)
-    follower = ReportFollower(nodes[HOME], HUB, remote=None, is_filtered=lambda: False)
-    follower.record_event(HelloEvent(node_id=HUB, version="0.5.0"))
-    assert HUB not in nodes[HOME].latest()
-    assert CABIN in nodes[HOME].latest()  # its last report still says what it had

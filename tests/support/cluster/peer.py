@@ -17,7 +17,7 @@ from aeorsync.node.storage.store.base import StoredChunk
 from aeorsync.node.storage.transfer.deltas import DeltaEncoder
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.peer import PeerClient
-from aeorsync.wire.deltas import WANTS_TYPE, Delta, parse_wants
+from aeorsync.wire.deltas import WANTS_TYPE, Delta, encode_delta, parse_wants
 from aeorsync.wire.framing import Codec, Decoder, Frame, Kind, encode, encode_chunk
 from aeorsync.wire.peers import ClockReply, HelloEvent, RootChangedEvent, WakeReply
 from aeorsync.wire.push import OfferedChunksReply, OfferReply
@@ -81,7 +81,7 @@ class FakePeer(httpx.AsyncBaseTransport):
         node: Modifies the body of a tree node.
         root: The root hash to claim in responses with tree nodes.
         frames: Modifies the frames of a response.
-        deltas: Encodes a delta frame. If it is set, the peer advertises support for deltas.
+        deltas: Encodes a delta frame.
         status: A fixed status and body to respond with, by path.
         stance: The policy for offers that another node pushes.
         reply: Modifies the response to an offer.
@@ -102,7 +102,7 @@ class FakePeer(httpx.AsyncBaseTransport):
     node: Callable[[bytes], bytes] = lambda body: body
     root: bytes | None = None
     frames: Callable[[str, Frames], Frames] = lambda _, frames: frames
-    deltas: Callable[[Delta], bytes] | None = None
+    deltas: Callable[[Delta], bytes] = encode_delta
     status: dict[str, tuple[int, bytes]] = field(default_factory=dict)
     stance: PushPolicy = field(default_factory=lambda: PushPolicy(pulls_from_peer=True))
     reply: Callable[[OfferReply], OfferReply] = lambda reply: reply
@@ -164,6 +164,7 @@ class FakePeer(httpx.AsyncBaseTransport):
             "/sync/wake": lambda _: make_response(
                 202, msgspec.json.encode(WakeReply(linked=self.stance.pulls_from_peer))
             ),
+            "/sync/cycles": lambda _: make_response(200, b'{"noted":0}'),
             "/sync/leave": lambda _: make_response(200, b'{"removed":true}'),
         }
 
@@ -217,14 +218,7 @@ class FakePeer(httpx.AsyncBaseTransport):
         return [
             encode(
                 Kind.HEADER,
-                pack(
-                    DiffHeader(
-                        self.node_id,
-                        self.repository.database_id,
-                        root,
-                        deltas=self.deltas is not None,
-                    )
-                ),
+                pack(DiffHeader(self.node_id, self.repository.database_id, root)),
             ),
             encode(Kind.ENTRIES, pack(self.items(items))),
             encode(Kind.END, pack(DiffEnd(after, more, root))),
@@ -239,7 +233,6 @@ class FakePeer(httpx.AsyncBaseTransport):
         )
 
     def _delta_frames(self, wants: dict[bytes, tuple[bytes, ...]]) -> Frames:
-        assert self.deltas is not None
         maker = DeltaEncoder(self.repository)
         sent: list[tuple[bytes, bytes | None]] = []
         for chunk in self.repository.stored_chunks(list(wants)):

@@ -18,7 +18,6 @@ of `node_entries` about cost and quoting apply here too.
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
 from typing import Final
 
 from msgspec.structs import replace
@@ -47,13 +46,6 @@ _PATH_HASH_DIGITS: Final = 12
 
 type _ZonesByNode = Mapping[int, str | None]
 """The zone of each member that stays in the cluster, by node id."""
-
-
-@dataclass(slots=True)
-class PeerEntries:
-    """Each peer's entries from the exchange of device reports; 0.5.0 sends them only there."""
-
-    by_node_id: dict[int, list[AttentionItem]] = field(default_factory=dict)
 
 
 async def list_for_administrator(node: Node) -> list[AttentionItem]:
@@ -112,11 +104,8 @@ async def _missing_copies(node: Node) -> list[AttentionItem]:
 
 async def _entries_of_peers(node: Node) -> list[AttentionItem]:
     """Return the other nodes' entries. A silent node cannot say that its trouble has ended."""
-    reported = node.member.reports.current()
-    received = node.feature_state(PeerEntries).by_node_id
-    connected = (peer.node_id for peer in node.member.peers() if peer.state == "active")
-    entries = {node_id: tuple(received.get(node_id, ())) for node_id in connected}
-    entries.update((node_id, report.attention) for node_id, report in reported.items())
+    reports = node.member.reports.current()
+    entries = {node_id: report.attention for node_id, report in reports.items()}
     del entries[node.member.node_id]
     if not any(entries.values()):
         return []

@@ -77,7 +77,7 @@ class SenderView:
     own_id: int
     member_ids: Collection[int]
     reporting_ids: Collection[int]  # including its own
-    connected_ids: Collection[int]  # an older node sends no reports, but can be connected
+    connected_ids: Collection[int]  # an AeorDB node sends no reports, but can be connected
     is_copying: bool  # whether files lack copies while a transfer runs
 
 

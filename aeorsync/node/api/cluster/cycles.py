@@ -7,7 +7,6 @@ import msgspec
 
 from aeorsync.errors import BadRequestError, NotFoundError, StaleError
 from aeorsync.node.api.request.credentials import caller_node_id, caller_run_id
-from aeorsync.node.api.state.node import Node
 from aeorsync.node.api.web.endpoint import (
     Call,
     Json,
@@ -104,22 +103,9 @@ async def record_cycles(call: Call) -> Json[CycleReportsReply]:
         await blocking.run(call.node.sync_stats.record_peer_cycles, peer, address, request.cycles)
     if connection is not None and call.caller.is_peer:
         connection.rejections.record_peer_pulls(request.cycles, taken)
-        lacks_cursor = taken is not None and taken.cursor is None
-        if lacks_cursor and await blocking.run(_may_reject_silently, call.node, peer):
-            connection.rejections.record_silent_rejection()
     if taken is None:
         return json_response(CycleReportsReply(len(request.cycles)))
     await guarantees.record_acknowledgement(peer, taken, caller_run_id(call.request.scope) or 0)
     lists = lists_digest(taken.standing.members, taken.hears)
+    # 0.6.0 reads `ahead`.
     return json_response(CycleReportsReply(len(request.cycles), lists, ahead=True))
-
-
-def _may_reject_silently(node: Node, peer_id: int) -> bool:
-    """Whether a peer's acknowledgement without a cursor stands for a rejection. Blocking.
-
-    A node that announces no file limit does not report a cycle that only rejected entries. If
-    folders limit their copies, the cursor is also absent while the peer fetches content.
-    """
-    metadata = node.member.roster.facts.all().get(peer_id)
-    is_older = metadata is not None and not metadata.max_file_size
-    return is_older and not node.repository.placement.is_limited

@@ -28,7 +28,6 @@ from aeorsync.node.api.cluster.members import scope_of_caller
 from aeorsync.node.api.web.endpoint import (
     Call,
     Routes,
-    flag_parameter,
     integer_parameter,
     text_header,
 )
@@ -45,7 +44,6 @@ from aeorsync.node.cluster.connections.recent_trees import trees_digest
 from aeorsync.node.cluster.feed import batch_senders, has_relevant_changes
 from aeorsync.node.cluster.safety.table import has_connection
 from aeorsync.node.storage.store.base import Head
-from aeorsync.wire.brief import BriefHello
 from aeorsync.wire.headers import QUIET_HEADER
 from aeorsync.wire.limits import KIB
 from aeorsync.wire.node_reports import NodeReport
@@ -72,30 +70,23 @@ routes = Routes()
             minimum=1,
         ),
         text_header(QUIET_HEADER, "Any value, to receive the state of the trees in heartbeats."),
-        flag_parameter("brief", "Whether the hello event contains only seq."),
     ),
 )
 async def stream_peer_events(call: Call) -> Response:
     """Stream notifications to a peer when there are changes to pull."""
     reserve_stream(call)
-    query = call.query
-    peer_id = query.integer("node_id", 1) or 0
-    return EventStream(
-        _generate_peer_events(call, peer_id, is_brief=query.flag("brief")),
-        keepalive_interval(call),
-    )
+    peer_id = call.query.integer("node_id", 1) or 0
+    return EventStream(_generate_peer_events(call, peer_id), keepalive_interval(call))
 
 
-async def _generate_peer_events(
-    call: Call, peer_id: int, *, is_brief: bool
-) -> AsyncGenerator[bytes]:
+async def _generate_peer_events(call: Call, peer_id: int) -> AsyncGenerator[bytes]:
     node = call.node
     # Listen first, then read the head, so that no commit between the two is missed. A short queue
     # is enough: a listener that lags knows that there is something to pull.
     positions = node.member.guarantees.positions
     with node.bus.listen(limit=_MAX_QUEUED_COMMITS) as listener, positions.track_listener(peer_id):
         watch, events = StreamWatcher(call, listener), _PeerEvents(call, peer_id)
-        for event in events.opening(is_brief=is_brief):
+        for event in events.opening():
             yield event
         while (wakeup := await watch.next_wakeup()) is not None:
             for event in events.after(wakeup):
@@ -123,7 +114,7 @@ class _PeerEvents:
         self._report: NodeReport | None = None  # likewise
         self._relayed_digest = ""  # likewise
 
-    def opening(self, *, is_brief: bool) -> Iterator[bytes]:
+    def opening(self) -> Iterator[bytes]:
         """Yield the first events."""
         head = self._repository.head
         hello = HelloEvent(
@@ -134,7 +125,7 @@ class _PeerEvents:
             version=__version__,
             state=self._changed_state(head),
         )
-        greeting = BriefHello(head.seq) if is_brief else self._with_changed_reports(hello)
+        greeting = self._with_changed_reports(hello)
         yield format_event("hello", encode_json(greeting), str(head.seq))
         if self._is_quiet and self._writers.has_waiting_clients:
             # The request for the peer's position may have fallen between two streams.

@@ -2,7 +2,7 @@
 
 Those paths are the store of a private folder and other Unicode forms of a name
 (`core.equivalent_paths`). They are written into the filters because the peer also applies the
-filters, and may run an older version.
+filters.
 """
 
 from collections.abc import Iterator, Sequence

@@ -5,10 +5,8 @@ from collections.abc import Iterable
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
-import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
-from starlette.responses import Response
 
 from aeorsync import __version__
 from aeorsync.core.addresses import parse_address, replace_host
@@ -27,12 +25,10 @@ from aeorsync.node.api.web.endpoint import (
     Call,
     Json,
     Routes,
-    flag_parameter,
     json_response,
 )
 from aeorsync.node.cluster.peers.records import PeerConnectionRemoval
 from aeorsync.runtime import blocking
-from aeorsync.wire.brief import BriefClock
 from aeorsync.wire.headers import CALLER_URL_HEADER
 from aeorsync.wire.peer_states import PeersReply, PeerState, RemovedReply
 from aeorsync.wire.peers import (
@@ -147,14 +143,8 @@ async def remove_peer(call: Call) -> Json[RemovedReply]:
     )
 
 
-@routes.add(
-    "POST",
-    "/sync/clock",
-    request=ClockRequest,
-    media=("application/msgpack",),
-    parameters=(flag_parameter("brief", "Respond in msgpack, without `t0`."),),
-)
-async def compare_clocks(call: Call) -> Json[ClockReply] | Response:
+@routes.add("POST", "/sync/clock", request=ClockRequest)
+async def compare_clocks(call: Call) -> Json[ClockReply]:
     """Respond to a clock probe."""
     node = call.node
     received = node.wall.now_ms()
@@ -169,10 +159,7 @@ async def compare_clocks(call: Call) -> Json[ClockReply] | Response:
         database=node.repository.database_id,
         version=__version__,
     )
-    if not call.query.flag("brief"):
-        return json_response(reply)
-    brief = BriefClock(reply.t1, reply.t2, reply.node_id, reply.database, reply.version)
-    return Response(msgspec.msgpack.encode(brief), media_type="application/msgpack")
+    return json_response(reply)
 
 
 @routes.add("POST", "/sync/leave", request=LeaveRequest)

@@ -183,7 +183,7 @@ def _local_progress(node: Node) -> NodeWork:
 
 
 async def _query_peer_progress(connection: PeerConnection) -> list[NodeWork]:
-    """Return another node's progress, or nothing if it times out or runs an older version."""
+    """Return another node's progress, or nothing if the request fails."""
     if connection.remote is None:
         return []
     try:

@@ -16,14 +16,11 @@ from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.node.api.cluster.peers import describe_peers
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.cluster.connections.peer_connection import PeerConnection
-from aeorsync.runtime import blocking
 from aeorsync.wire import limits
 from aeorsync.wire.file_limit import format_limit
 from aeorsync.wire.peer_states import PeerRejection
 
 _MAX_NAMED_FILES: Final = 5
-_TOO_LARGE_REASON: Final = "the file is larger than"
-"""How every release begins its reason for rejecting a file because of its size."""
 
 
 async def list_rejections(node: Node) -> list[PeerRejection]:
@@ -53,22 +50,13 @@ async def _rejections_of_peer(node: Node, connection: PeerConnection) -> list[Pe
             "on that node, and will arrive once the cause is gone."
         )
     if there is not None:
-        metadata = (await blocking.run(node.member.roster.facts.all)).get(peer.node_id)
-        is_older = metadata is None or not metadata.max_file_size
-        texts["rejected-by-peer"] = _explain_peer_rejection(name, there, is_older=is_older)
+        texts["rejected-by-peer"] = (
+            f"The node {name} cannot store some changes from this node ({there}). They are kept "
+            "here, and will arrive once the cause is gone."
+        )
     if omitted:
         texts["omitted"] = _explain_omission(name, omitted)
     return [PeerRejection(peer.node_id, cause, text) for cause, text in texts.items()]
-
-
-def _explain_peer_rejection(name: str, summary: str, *, is_older: bool) -> str:
-    text = f"The node {name} cannot store some changes from this node"
-    text += f" ({summary})." if summary else ". Run aeorsync status there to see which."
-    text += " They are kept here, and will arrive once the cause is gone."
-    if is_older and (not summary or _TOO_LARGE_REASON in summary):
-        limit = format_limit(limits.UNANNOUNCED_MAX_FILE)
-        text += f" To accept files of over {limit}, that node needs an upgrade."
-    return text
 
 
 def _explain_omission(name: str, paths: Sequence[str]) -> str:

@@ -2,7 +2,6 @@
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Final
 
 from msgspec.structs import replace
 
@@ -57,10 +56,6 @@ from aeorsync.wire.purges import (
     PurgingNode,
     UnpurgedPath,
 )
-
-REPORT_TIMEOUT_MS: Final = 60_000
-"""The time that a node has to report progress, before its version is blamed."""
-_VERSIONS_WITHOUT_PURGES: Final = ("0.0.", "0.1.")
 
 routes = Routes()
 
@@ -246,15 +241,11 @@ def _purge_states(
 
 def _node_purge_state(node: Node, one: Purge, node_id: int, is_connected: bool) -> PurgingNode:  # noqa: FBT001
     left = one.remaining_work.get(node_id)
-    is_silent = left is None and node.wall.now_ms() - one.written.updated > REPORT_TIMEOUT_MS
-    # Silence alone proves nothing, because a purge waits behind a large transfer.
-    metadata = node.member.roster.facts.all().get(node_id)
-    lacks_purges = metadata is not None and metadata.version.startswith(_VERSIONS_WITHOUT_PURGES)
     return PurgingNode(
         node_id=node_id,
         name=node.member.node_names().get(node_id),
         done=left == "",
         left=left,
         is_linked=is_connected,
-        is_older=is_connected and is_silent and lacks_purges,
+        is_older=False,  # 0.6.0 reads it
     )

@@ -30,8 +30,5 @@ async def view_cluster(node: Node) -> ClusterView:
     table = node.member.reports
     table.members = await node.member.roster.current_ids() | {node.member.node_id}
     names = await blocking.run(node.member.node_names)
-    metadata = await blocking.run(node.member.roster.facts.all)
-    # Reports began with the release whose nodes announce their file size limit.
-    outdated = {one for one, facts in metadata.items() if not facts.max_file_size}
     compared = node.feature_state(CopyCount).tally.compared
-    return ClusterView(table.members, names, table.latest(), outdated, compared)
+    return ClusterView(table.members, names, table.latest(), compared)

@@ -4,7 +4,7 @@ Both nodes record the cycles that changed something in their history. This node'
 acknowledges all earlier writes on the peer (`cluster.acknowledgements`).
 
 Reports are sent up to `REPORT_DELAY_S` after a cycle ends, so that a burst shares one request.
-They are sent immediately if a client of the peer is waiting. Older peers do not support them.
+They are sent immediately if a client of the peer is waiting.
 
 An acknowledgement lists the members and the direct sources, which grow with the cluster and rarely
 change. If the peer has responded with a digest of these lists, the digest is sent in their place.
@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from aeorsync.errors import AeorError, NotFoundError, StaleError
+from aeorsync.errors import AeorError, StaleError
 from aeorsync.remote.peer import PROBE_TIMEOUT_S, PeerClient, parse_response
 from aeorsync.runtime.concurrency.task_group import wait_for_event
 from aeorsync.runtime.log import get_logger
@@ -45,7 +45,6 @@ class CycleReporter:
         self._lists_digest: str | None = None  # the peer's digest of the lists in `_sent_ack`
         # The peer may have just started, and then does not know this node's position.
         self._is_next_cycle_awaited = True
-        self._accepts_ahead = False  # whether the peer accepts `SyncAcknowledgement.ahead`
         self._has_pending = asyncio.Event()
         self._is_urgent = asyncio.Event()
 
@@ -84,7 +83,7 @@ class CycleReporter:
             self.queue_acknowledgement(acknowledgement, is_awaited=False)
 
     async def run(self, remote: PeerClient) -> None:
-        """Send the queued reports; return if the peer does not support them."""
+        """Send the queued reports until cancelled."""
         while True:
             await self._has_pending.wait()
             await wait_for_event(self._is_urgent, REPORT_DELAY_S)
@@ -95,8 +94,6 @@ class CycleReporter:
             self._is_urgent.clear()
             try:
                 await self._send(remote, cycles, acknowledgement)
-            except NotFoundError:
-                return
             except AeorError as error:
                 _log.info(
                     "cycle reports could not be sent", peer=remote.address, why=error.message
@@ -116,21 +113,12 @@ class CycleReporter:
         if acknowledgement is None:
             await _post_reports(remote, CycleReports(cycles))
             return
-        if acknowledgement.ahead is not None and not self._accepts_ahead:
-            # An older peer would reject the field. The response says whether this one is older.
-            plain = replace(acknowledgement, ahead=None)
-            if cycles or plain != self._sent_ack:
-                await self._send(remote, cycles, plain)
-            if not self._accepts_ahead:
-                return
-            cycles = []
         try:
             reply = await _post_reports(remote, self._shorten(cycles, acknowledgement))
         except StaleError:  # the peer no longer has the lists that the digest stands for
             reply = await _post_reports(remote, CycleReports(cycles, acknowledgement))
         self._sent_ack = acknowledgement
-        self._accepts_ahead = reply.ahead
-        self._lists_digest = reply.lists or None  # an older peer sends no digest
+        self._lists_digest = reply.lists or None
 
     def _shorten(
         self, cycles: list[ReportedCycle], acknowledgement: SyncAcknowledgement

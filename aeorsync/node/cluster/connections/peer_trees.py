@@ -9,7 +9,7 @@ This node has all changes of a reported state in three cases:
 
 The pull of the sync interval is then skipped. Otherwise the changes get `RELAY_WAIT_S` to arrive
 from their origin, and are then pulled from this peer. The same applies to a ``root`` event for
-changes that the peer has only relayed. An older peer reports no states, and is always polled.
+changes that the peer has only relayed.
 
 An adopted cursor is stored only after `MAX_UNSTORED_CHANGES`, so that one write does not cost a
 disk write for each pair of nodes. After a restart, at most that many known entries are listed.

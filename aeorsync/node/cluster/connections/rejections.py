@@ -21,7 +21,7 @@ class Rejections:
 
     Attributes:
         here: A summary of the peer's entries that this node rejects; None if there are none.
-        by_peer: The same for this node's entries. Empty if the peer has given no reason.
+        by_peer: The same for this node's entries.
     """
 
     def __init__(self) -> None:
@@ -56,7 +56,3 @@ class Rejections:
                 self.by_peer = None  # a peer that syncs only on request sends no acknowledgements
         if acknowledgement is not None and acknowledgement.cursor is not None:
             self.by_peer = None
-
-    def record_silent_rejection(self) -> None:
-        """Record that the peer rejects something, whether or not it has said what."""
-        self.by_peer = self.by_peer or ""

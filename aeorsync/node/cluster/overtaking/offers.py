@@ -56,7 +56,7 @@ class OvertakingReceiver:
             if not offer.parts:  # the push has ended
                 self._attempts.pop(sender, None)
             reply = await self._pushes.receive_offer(repository, offer, policy)
-            return replace(reply, overtakes=True)
+            return replace(reply, overtakes=True)  # 0.6.0 reads it
         reply = begin_reply(repository, offer.header, policy)
         if not (reply.takes and reply.known):
             return reply

@@ -7,7 +7,6 @@ If the push is a listing, the reader lists only the records. It then follows the
 position at which the listing began, and also offers the directories above each change.
 """
 
-import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
@@ -27,7 +26,7 @@ from aeorsync.node.cluster.feed import (
     read_page,
 )
 from aeorsync.node.cluster.overtaking.groups import ancestor_keys
-from aeorsync.node.cluster.overtaking.start import CHECK_INTERVAL_S, ONLY_RECORDS, Overtaking
+from aeorsync.node.cluster.overtaking.start import ONLY_RECORDS, Overtaking
 from aeorsync.node.cluster.overtaking.waiting import SMALLER_BY
 from aeorsync.node.cluster.peers.records import PushRecord
 from aeorsync.node.cluster.pull.cycle import CycleReport
@@ -58,8 +57,6 @@ async def overtake_push(
     ``began_at`` is this node's position when the push began, and ``ahead`` is as in `run_push`.
     The ids of the uploaded chunks are added to ``sent``.
     """
-    while not overtaking.cycle.remote.overtakes:  # noqa: ASYNC110  # it may not have responded yet
-        await asyncio.sleep(CHECK_INTERVAL_S)
     mark = await read_push_position(overtaking.cycle)
     reader = _PushReader(overtaking, mark, ahead, sent)
     try:

@@ -201,14 +201,10 @@ class StorageConfirmations:
             reply = await self.request_confirmation(node_id, HoldingRequest(named))
             if reply is None:
                 break
-            cuts = dict(zip(reply.held, reply.cuts or (), strict=False))
-            for at in reply.held:
-                if 0 <= at < len(batch) and (
-                    at not in cuts or _chunking_fingerprint(batch[at].content) in cuts[at]
-                ):
+            for at, cuts in zip(reply.held, reply.cuts, strict=False):
+                if 0 <= at < len(batch) and _chunking_fingerprint(batch[at].content) in cuts:
                     kept.add(batch[at])
-            # A node that does not fetch old versions reports none as lost.
-            lost = range(len(batch)) if reply.lost is None else [*reply.lost, *reply.held]
+            lost = [*reply.lost, *reply.held]
             past = (batch[at] for at in lost if 0 <= at < len(batch) and batch[at].is_past)
             self.unobtainable_versions.update(one for one in past if one not in kept)
         return kept

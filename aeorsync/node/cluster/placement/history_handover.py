@@ -17,7 +17,7 @@ from aeorsync.core.batches import split_into_batches
 from aeorsync.core.hashing import parse_hash
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.versions import Content
-from aeorsync.errors import DeniedError, NotFoundError, UnavailableError
+from aeorsync.errors import UnavailableError
 from aeorsync.node.cluster.content_fetcher import ContentFetcher
 from aeorsync.node.cluster.placement.confirmations import (
     MAX_PER_REQUEST,
@@ -100,12 +100,9 @@ class HistoryHandover:
             raise _unreachable_error(node)
         named = [HeldFile(from_key(one.key), one.content.hash.hex()) for one in files]
         body = msgspec.json.encode(FetchPastRequest(named))
-        try:
-            reply = await connection.remote.connection.call(
-                "POST", "/sync/fetch-past", body, deadline_s=STREAM_TIMEOUT_S
-            )
-        except NotFoundError, DeniedError:
-            return "the node must be upgraded before it can receive them"
+        reply = await connection.remote.connection.call(
+            "POST", "/sync/fetch-past", body, deadline_s=STREAM_TIMEOUT_S
+        )
         try:
             return msgspec.json.decode(reply, type=FetchPastReply).problem
         except msgspec.MsgspecError as error:

@@ -3,8 +3,8 @@
 The first peer that asks for a chunk gets it from this node. The next four get it from the first,
 the four after them from the second, and so on. No peer passes a chunk on more than four times, and
 the hundredth peer is five steps away. A peer is referred only to peers that asked before it,
-so older nodes and nodes that do not store the file are never named. If a named node has gone
-offline since, the asker returns to this node. Nodes that the asker would not use are passed over.
+so nodes that do not store the file are never named. If a named node has gone offline since, the
+asker returns to this node. Nodes that the asker would not use are passed over.
 
 Each request is assigned only a few chunks that nobody has asked for yet. The peers are therefore
 first for different parts of a file, and all of them share the work of passing it on.

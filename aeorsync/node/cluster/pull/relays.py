@@ -203,7 +203,7 @@ class RelayedTransfer(ChunkTransfer):
         try:
             node_ids = await self.remote.find_sources(names, max_own, usable) if names else []
         except AeorError:
-            # An older peer has no such route. Any other failure recurs in the next request.
+            # Referrals are only advice. A lasting failure recurs in the next request.
             self.download.queue.extend([*names, *self._unassigned])
             self._unassigned.clear()
         else:

@@ -53,7 +53,6 @@ class ReportFollower:
         if event.relayed is not UNSET or isinstance(event, HelloEvent):
             self._relayed_digest = event.relayed or ""
         if self._report is None:
-            self._table.record_older_release(self._peer_id)
             return
         table = self._table
         is_known = table.record_heartbeat(self._peer_id, self._report, self._relayed_digest)

@@ -92,7 +92,7 @@ class ReportTable:
         return best
 
     def current(self) -> dict[int, NodeReport]:
-        """Return the reports that count. Silent nodes and older releases have none."""
+        """Return the reports that count. Silent nodes have none."""
         return {node_id: one.report for node_id, one in self.latest().items() if one.counts}
 
     def inventories(self) -> dict[int, list[bytes | None]]:
@@ -178,12 +178,6 @@ class ReportTable:
         """Stop counting what a peer has sent, until it confirms it again."""
         if peer := self._peers.get(peer_id):
             peer.is_connected = False
-
-    def record_older_release(self, peer_id: int) -> None:
-        """Drop the last report of a peer that sends none any more, as after a downgrade."""
-        if peer := self._peers.pop(peer_id, None):
-            self._replace_relayed(peer, [], "")
-        self._expired.pop(peer_id, None)
 
     def _replace_relayed(
         self, peer: _PeerReports, relayed: list[RelayedReport], digest: str

@@ -60,7 +60,6 @@ class ClusterView:
     members: AbstractSet[int]
     names: Mapping[int, str]
     latest: Mapping[int, AgedReport]
-    outdated: AbstractSet[int]  # the members whose software is too old to report
     compared: AbstractSet[int]  # see `Tally.compared`
 
     @cached_property
@@ -90,8 +89,6 @@ class ClusterView:
         """Return why nothing is known about a node, as words that can follow "is"."""
         if node_id in self.current:
             return "still counting its files"
-        if node_id in self.outdated and node_id not in self.latest:
-            return "too old to report, and needs an upgrade"
         if node_id in self.latest:
             return f"silent (last heard {format_age(self.latest[node_id].age_s)} ago)"
         return "silent"
@@ -148,7 +145,7 @@ class ClusterView:
             return None
         if not self.compared >= self.members - set(self.unknown):
             return None  # the number would be too high
-        if any(one not in self.latest and one not in self.outdated for one in self.members):
+        if any(one not in self.latest for one in self.members):
             return None  # likewise: this node has just started, and has not heard from all others
         shortfall = self.find_shortfall(tally.current)
         return shortfall and replace(shortfall, needs_attention=False)
