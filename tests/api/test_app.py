@@ -12,10 +12,10 @@ from aeorsync import __version__
 from aeorsync.errors import BadRequestError, CorruptError, UnavailableError
 from aeorsync.node.api.app import App
 from aeorsync.node.api.web.endpoint import Audience, Call, Endpoint
-from aeorsync.node.api.web.json_body import parse_body
 from aeorsync.node.api.web.startup_gate import StartupGate
 from aeorsync.node.server.endpoints import ENDPOINTS
 from aeorsync.wire import limits
+from aeorsync.wire.json_body import parse_body
 from tests.support.api.nodes import NodeClient, client_of
 from tests.support.timing.clock import FakeClock
 

@@ -80,11 +80,10 @@ from aeorsync.node.api.device_reports import parse_exchange_reply
 from aeorsync.node.api.files import change_groups
 from aeorsync.node.api.files.listing import parse_glob
 from aeorsync.node.api.request import credentials, positions
-from aeorsync.node.api.state.device_reports import parse_saved_reports
 from aeorsync.node.api.sync import diff
-from aeorsync.node.api.web.json_body import parse_body
 from aeorsync.node.api.web.query import Query
 from aeorsync.node.cluster import push, push_receiver
+from aeorsync.node.cluster.device_reports import parse_saved_reports
 from aeorsync.node.cluster.peers import records as terms
 from aeorsync.node.cluster.peers.records import parse_filters, parse_label
 from aeorsync.node.cluster.pull import plan
@@ -137,6 +136,7 @@ from aeorsync.wire import (
 from aeorsync.wire import peers as wire_terms
 from aeorsync.wire import push as wire_offers
 from aeorsync.wire import tree_nodes as wire_nodes
+from aeorsync.wire.json_body import parse_body
 from tests.search.samples import read_sample
 from tests.support.api.apps import SEARCH_OF_PHOTOS
 from tools.fuzz.parsers import Parser
@@ -855,8 +855,8 @@ PARSERS: Final[tuple[Parser, ...]] = (
         bodies,
         [JSON(body) for body in BODIES],
         (
-            "api.web.json_body:parse_body",
-            "api.web.json_body:_load_json",
+            "wire.json_body:parse_body",
+            "wire.json_body:_load_json",
             "api.web.endpoint:Call.parse",
             "api.commits:_parse_json",
         ),
@@ -1696,7 +1696,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "saved device reports",
         parse_saved_reports,
         [JSON({"saved_at": 1, "reports": [DEVICE_REPORT]})],
-        ("api.state.device_reports:parse_saved_reports",),
+        ("cluster.device_reports:parse_saved_reports",),
         JSON,
     ),
     Parser(

@@ -59,7 +59,6 @@ from aeorsync.node.api.web.endpoint import (
     text_header,
 )
 from aeorsync.node.api.web.idempotency import find_stored_response, to_http_response
-from aeorsync.node.api.web.json_body import convert_json
 from aeorsync.node.cluster.write_responses import query_peers_for_response
 from aeorsync.node.storage.changes import expectations, origins
 from aeorsync.node.storage.changes.batch import (
@@ -95,6 +94,7 @@ from aeorsync.wire.file_limit import check_chunk_count
 from aeorsync.wire.framing import Frame
 from aeorsync.wire.framing import Kind as FrameKind
 from aeorsync.wire.headers import REQUEST_DIGEST_HEADER, parse_closed
+from aeorsync.wire.json_body import convert_json
 from aeorsync.wire.sync import FRAMES_TYPE
 
 _PARSED_HEADER_FACTOR = 4

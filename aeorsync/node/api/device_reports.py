@@ -21,10 +21,9 @@ from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.node.api.attention.listing import list_for_report
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.request.credentials import caller_node_id
-from aeorsync.node.api.state.device_reports import Now
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.api.web.endpoint import Audience, Call, Json, Routes, json_response
-from aeorsync.node.api.web.json_body import parse_body
+from aeorsync.node.cluster.device_reports import Now
 from aeorsync.node.cluster.peers.scope import scope_for_node
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
@@ -37,6 +36,7 @@ from aeorsync.wire.device_reports import (
     ReportReply,
     ReportRequest,
 )
+from aeorsync.wire.json_body import parse_body
 from aeorsync.wire.limits import KIB
 
 _MAX_REPORT_BYTES: Final = 16 * KIB

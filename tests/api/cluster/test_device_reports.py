@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.errors import AeorError, NotFoundError, UnavailableError
 from aeorsync.node.api.device_reports import PeerExchange
-from aeorsync.node.api.state import device_reports
+from aeorsync.node.cluster import device_reports
 from aeorsync.remote.peer import PeerClient
 from aeorsync.wire import limits
 from aeorsync.wire.device_reports import MAX_PAGE_REPORTS, REPORT_LIFETIME_S

@@ -10,7 +10,7 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.node.api.accounts import device_status
 from aeorsync.node.api.accounts.device_status import granted_folder_status
-from aeorsync.node.api.state import device_reports
+from aeorsync.node.cluster import device_reports
 from aeorsync.node.storage.store.local_records import RAW, LocalRecord
 from aeorsync.wire.device_reports import (
     REPORT_LIFETIME_S,

@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.errors import BadRequestError, InvalidFieldError
 from aeorsync.node.api.accounts.replies import KeyRequest
-from aeorsync.node.api.web.json_body import MAX_HANDWRITTEN_SIZE, parse_body
+from aeorsync.wire.json_body import MAX_HANDWRITTEN_SIZE, parse_body
 
 
 @pytest.mark.parametrize(

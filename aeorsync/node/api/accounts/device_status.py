@@ -21,8 +21,8 @@ from aeorsync.core.auth.access import Access
 from aeorsync.core.dicts import group_pairs
 from aeorsync.core.paths import ROOT, TreePath, ancestors, are_nested, from_key
 from aeorsync.core.private import layout
-from aeorsync.node.api.state.device_reports import HeldReport, Now
 from aeorsync.node.api.state.node import Node
+from aeorsync.node.cluster.device_reports import HeldReport, Now
 from aeorsync.node.storage.tree.views import is_system_key
 from aeorsync.wire.device_reports import (
     APP_CONTACT,

@@ -65,7 +65,6 @@ from aeorsync.node.api.request import credentials, permissions
 from aeorsync.node.api.request.credentials import base_url
 from aeorsync.node.api.state.node import Caller, Node
 from aeorsync.node.api.web.endpoint import NO_STORE, Audience, Call, Json, Routes, json_response
-from aeorsync.node.api.web.json_body import parse_body
 from aeorsync.node.storage.access.accounts import new_key
 from aeorsync.node.storage.commit.intent import Intent
 from aeorsync.node.storage.tree import items
@@ -85,6 +84,7 @@ from aeorsync.wire.invitations import (
     RedeemRequest,
     local_folder_name,
 )
+from aeorsync.wire.json_body import parse_body
 
 _LOOPBACK: Final = ("localhost", "127.", "[::1]")
 _JOIN_TOKEN_LIFETIME_S: Final = 15 * 60

@@ -7,9 +7,9 @@ from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.request.credentials import parse_id
 from aeorsync.node.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
-from aeorsync.node.api.web.json_body import supplied_fields
 from aeorsync.runtime import blocking
 from aeorsync.wire.bodies import RequestBody
+from aeorsync.wire.json_body import supplied_fields
 
 routes = Routes()
 

@@ -19,7 +19,6 @@ from aeorsync.node.api.state.copies import CopyCount
 from aeorsync.node.api.state.damaged_files import DamagedFiles
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.api.state.task_queue import TaskControl, TaskRunner
-from aeorsync.node.api.web.json_body import convert_json
 from aeorsync.node.storage.commit.writer import Committed
 from aeorsync.node.storage.maintenance.collector import CollectionResult
 from aeorsync.node.storage.maintenance.scrub import scrub
@@ -29,6 +28,7 @@ from aeorsync.node.storage.store.base import BACKUP_DAYS
 from aeorsync.runtime import blocking
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.wire.bodies import RequestBody
+from aeorsync.wire.json_body import convert_json
 from aeorsync.wire.placement import Moves
 
 

@@ -13,10 +13,10 @@ from aeorsync.node.api.operations.jobs import Cleaned, GcArgs, ReindexArgs, chec
 from aeorsync.node.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
-from aeorsync.node.api.web.json_body import supplied_fields
 from aeorsync.node.storage.records.tasks import CronItem, ScheduleStore, Task
 from aeorsync.runtime import randomness
 from aeorsync.wire.bodies import ListReply, RequestBody
+from aeorsync.wire.json_body import supplied_fields
 
 _MAX_ARGS_BYTES = 64 * 1024
 routes = Routes()

@@ -2,7 +2,7 @@
 
 If the node ignored a dry run, a filter, a snapshot or an invalid value, it would do something that
 the client did not request. The route table declares the parameters of each endpoint.
-`api.web.json_body` validates the fields of bodies.
+`wire.json_body` validates the fields of bodies.
 """
 
 from typing import Final

@@ -5,7 +5,6 @@ from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from aeorsync.node.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
-from aeorsync.node.api.web.json_body import supplied_fields
 from aeorsync.node.storage.snapshots.retention import (
     Lifecycle,
     Months,
@@ -14,6 +13,7 @@ from aeorsync.node.storage.snapshots.retention import (
 )
 from aeorsync.runtime import blocking
 from aeorsync.wire.bodies import RequestBody
+from aeorsync.wire.json_body import supplied_fields
 
 routes = Routes()
 

@@ -20,13 +20,13 @@ from aeorsync.core.paths import TreePath
 from aeorsync.node.api.state.backups import BackupMonitor
 from aeorsync.node.api.state.caller_limits import Limits
 from aeorsync.node.api.state.counters import Counters
-from aeorsync.node.api.state.device_reports import DeviceReports
 from aeorsync.node.api.state.files import FileServices
 from aeorsync.node.api.state.leader import LeaderTracker
 from aeorsync.node.api.state.own_addresses import OwnAddresses
 from aeorsync.node.api.state.sign_in_links import SignInLinks
 from aeorsync.node.api.state.task_queue import TaskQueue
 from aeorsync.node.api.state.transient_events import TransientEvents
+from aeorsync.node.cluster.device_reports import DeviceReports
 from aeorsync.node.cluster.member import Member
 from aeorsync.node.cluster.peers.sync_stats import SyncStats
 from aeorsync.node.cluster.rotation.follower import RotationFollower

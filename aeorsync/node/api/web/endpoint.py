@@ -35,7 +35,6 @@ from aeorsync.errors import AeorError, BadRequestError, TooLargeError
 from aeorsync.node.api.state.caller_limits import MemoryReservation
 from aeorsync.node.api.state.node import Caller, Node
 from aeorsync.node.api.web.idempotency import IdempotentRequest
-from aeorsync.node.api.web.json_body import parse_body
 from aeorsync.node.api.web.query import Query
 from aeorsync.node.storage.commit.draft import Draft
 from aeorsync.node.storage.commit.intent import NODE_INTENT, Intent
@@ -56,6 +55,7 @@ from aeorsync.wire.headers import (
     RUN_HEADER,
     UNCONFIRMED,
 )
+from aeorsync.wire.json_body import parse_body
 
 _MAX_INLINE_JSON: Final = 256 * limits.KIB
 """JSON bodies larger than this are parsed in a thread, to keep the event loop responsive."""
