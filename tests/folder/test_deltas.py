@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncGenerator, Sequence
 from random import Random
-from unittest.mock import Mock, patch
+from unittest.mock import Mock
 
 import pytest
 from pyfastcdc import FastCDC
@@ -113,15 +113,6 @@ def test_each_edited_chunk_gets_its_old_version_as_a_base_although_sizes_differ(
 @pytest.mark.parametrize("size", [200_000, 3_000_000], ids=["small", "large"])
 def test_entirely_new_content_is_transferred_whole(a: Person, b: Person, data: bytes) -> None:
     assert measure_transfer(a, b, data[::-1]) == (len(data), len(data))
-
-
-def test_a_server_without_delta_support_gets_no_delta_requests(
-    a: Person, b: Person, data: bytes, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    for call in ("parts", "send_recipes"):
-        monkeypatch.delattr(SyncCalls, call)
-    with patch.object(SyncCalls, "supports_deltas", return_value=False):
-        assert min(measure_transfer(a, b, with_random_edits(data, 1))) > 60_000
 
 
 @small_and_large

@@ -674,15 +674,6 @@ def test_an_own_folder_with_the_reserved_name_is_synced(bo: Person) -> None:
     assert bo.node.read(stored) == b"edited"
 
 
-def test_a_home_waits_at_a_node_that_does_not_list_shares(bo: Person) -> None:
-    with (
-        patch.object(SyncCalls, "shared_paths", return_value=None),
-        pytest.raises(UnavailableError, match="too old"),
-    ):
-        bo.sync()
-    assert bo.sync().uploaded == 2
-
-
 @pytest.mark.parametrize(("source", "stored"), [("own", "Trip/new/x"), ("own/x", "Trip/new")])
 async def test_what_is_moved_into_a_view_only_share_stays_on_the_server(
     ada: Person, bo: Person, source: str, stored: str

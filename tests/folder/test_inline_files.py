@@ -94,7 +94,7 @@ def test_a_private_file_arrives_with_its_header(node, tmp_path, monkeypatch) -> 
         lambda one: [replace(one, size=-1), replace(one, hash="?")],
         lambda _: [InlineChunk(chunk_id(b"wrong").hex(), 5, b"wrong", zstd=False)],
     ],
-    ids=["older node", "damaged", "not zstd", "malformed", "another chunk"],
+    ids=["omitted", "damaged", "not zstd", "malformed", "another chunk"],
 )
 def test_a_chunk_that_does_not_arrive_intact_is_requested(
     a: Person,

@@ -8,10 +8,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
-from aeorsync.client.calls.sync import SyncCalls
-from aeorsync.wire.blobs import ConfigReply
 from tests.folder.scenarios import (
     PULL,
     Person,
@@ -229,23 +226,6 @@ def test_permissions_are_learned_for_files_that_an_older_client_synced(
         a.root_request("GET", f"/files{a.remote}/{name}").headers for name in ("open", "private")
     ]
     assert [headers["X-AeorSync-Mode"] for headers in told] == ["644", "644"]
-
-
-def test_a_widened_mode_is_not_sent_to_an_older_node(
-    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    config = SyncCalls.blob_config
-
-    async def of_older_node(self: SyncCalls) -> ConfigReply:
-        self._config = replace(await config(self), exact_modes=False, items=False)
-        return self._config
-
-    share_private(a, b)
-    monkeypatch.setattr(SyncCalls, "blob_config", of_older_node)
-    chmod(a, 0o644)
-    a.write("f", "edited")
-    sync(a, b)
-    assert (b.read("f"), mode(b)) == ("edited", 0o600)
 
 
 def test_mode_changes_and_new_empty_files_are_handled_in_a_private_folder(

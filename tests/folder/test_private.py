@@ -367,7 +367,6 @@ def test_a_plain_client_refuses_the_ledger_of_a_private_folder(diary):
     a = diary.add_device()
     a.sync()
     with closing(sqlite3.connect(a.ledger)) as ledger:
-        # Released clients refuse every schema version except 1.
         assert ledger.execute("PRAGMA user_version").fetchone() == (2,)
     a.private = None
     with pytest.raises(FolderMismatchError):

@@ -23,7 +23,6 @@ from aeorsync.device.folder.model.options import Options, RestorePass, RestoreSt
 from aeorsync.device.folder.observe.changes import OtherClusterError
 from aeorsync.device.folder.transfers import MAX_REQUEST_BYTES
 from aeorsync.node.api import commits
-from aeorsync.node.api.state.node import Node
 from aeorsync.wire.peer_states import PeerState, SyncStatus
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
@@ -51,10 +50,10 @@ def person(hosted: PersonFactory) -> PersonFactory:
     return hosted
 
 
-@pytest.fixture
-def unnamed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make servers omit their cluster ID, as old servers do."""
-    monkeypatch.setattr(Node, "cluster", "")
+def forget_cluster_name(who: Person) -> None:
+    """Make a ledger look as if it predated the names of clusters."""
+    with Ledger(who.ledger) as ledger:
+        ledger.journal.cluster = None
 
 
 def sync_and_kill_after_commit(who: Person) -> None:
@@ -204,9 +203,7 @@ def test_a_successor_of_the_synced_version_is_downloaded_without_a_query(
 
 
 @pytest.mark.parametrize("reason", ["deletion", "listing", "earlier pass", "unnamed cluster"])
-def test_other_changes_are_queried(
-    a: Person, b: InProcessPerson, reason: str, request: pytest.FixtureRequest
-) -> None:
+def test_other_changes_are_queried(a: Person, b: InProcessPerson, reason: str) -> None:
     create_and_sync(a, b, "x", "y")
     a.delete("x") if reason == "deletion" else a.write("x", "after")
     a.sync()
@@ -216,7 +213,7 @@ def test_other_changes_are_queried(
     elif reason == "earlier pass":
         b.sync(PUSH)
     elif reason == "unnamed cluster":
-        request.getfixturevalue("unnamed")
+        forget_cluster_name(b)
     assert "/sync/seen" in requests_of_sync(b)
     assert a.texts == b.texts
 
@@ -255,9 +252,8 @@ def test_acknowledged_changes_that_the_server_lost_are_uploaded_again(
     assert a.texts == b.texts == {"old": "old", name: "after"}
 
 
-@pytest.mark.usefixtures("unnamed")
 @pytest.mark.parametrize("name", ["old", "new"])
-def test_local_changes_that_an_old_server_lost_are_not_discarded(
+def test_local_changes_that_an_unverified_server_lost_are_not_discarded(
     a: Person, host: Host, loop: asyncio.Runner, name: str
 ) -> None:
     a.create_files("old")
@@ -266,6 +262,7 @@ def test_local_changes_that_an_old_server_lost_are_not_discarded(
     a.write(name, "after")
     a.sync()
     loop.run(host.restore_backup())
+    forget_cluster_name(a)
     with pytest.raises(MassDeletionError):
         a.sync()
     assert a.texts == {"old": "old", name: "after"}
@@ -415,16 +412,11 @@ class LaggingMember(StandaloneMember):
 @pytest.mark.parametrize("direction", Direction)
 @pytest.mark.parametrize("is_named", [False, True])
 def test_a_version_that_a_node_has_not_received_yet_is_left_unchanged(
-    a: Person,
-    hosts: Callable[..., Host],
-    monkeypatch: pytest.MonkeyPatch,
-    *,
-    direction: Direction,
-    is_named: bool,
+    a: Person, hosts: Callable[..., Host], *, direction: Direction, is_named: bool
 ) -> None:
-    if not is_named:
-        monkeypatch.setattr(Node, "cluster", "")
     switch_to_lagging_node(a, late := hosts(2, member=LaggingMember()))
+    if not is_named:
+        forget_cluster_name(a)
     before = tree(a.path)
     for _ in range(2):
         a.sync(Options(direction=direction))
@@ -432,11 +424,11 @@ def test_a_version_that_a_node_has_not_received_yet_is_left_unchanged(
     assert get(late.repository, "/x") == b"x"
 
 
-@pytest.mark.usefixtures("unnamed")
-def test_one_of_two_old_servers_behind_one_address_may_lag(
+def test_one_of_two_unverified_servers_behind_one_address_may_lag(
     a: Person, host: Host, hosts: Callable[..., Host], loop: asyncio.Runner
 ) -> None:
     switch_to_lagging_node(a, late := hosts(2))
+    forget_cluster_name(a)
     before = tree(a.path)
     with pytest.raises(MassDeletionError):
         a.sync()
@@ -490,7 +482,6 @@ def test_a_cluster_with_a_new_signing_key_is_the_same_one(
     assert a.texts == b.texts == {"x": "by a", "y": "by b", "back": "by b"}
 
 
-@pytest.mark.usefixtures("unnamed")
 def test_a_client_requested_full_listing_is_also_checked_for_a_rollback(
     a: Person, b: Person, hosts: Callable[..., Host]
 ) -> None:
@@ -500,6 +491,7 @@ def test_a_client_requested_full_listing_is_also_checked_for_a_rollback(
     a.host = b.host = hosts(2)
     (b.path / "link").symlink_to("elsewhere")
     b.sync()
+    forget_cluster_name(a)
     with pytest.raises(MassDeletionError, match=r"1 files .* 1 replaced"):
         a.sync(Options(exclude=("*.tmp",)))
     assert ((a.path / "link").readlink(), a.read("x")) == (Path("x"), "x")

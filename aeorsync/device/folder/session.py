@@ -553,15 +553,7 @@ class FolderSync:
 
     def _store_problems(self, outcome: Outcome, run: SyncRun) -> None:
         ledger, journal = self._open_pair.ledger, self._open_pair.ledger.journal
-        # Released clients cannot open a ledger with a reason that they do not know.
-        problems = [
-            (
-                one.path,
-                (ProblemReason.REFUSED if one.why is ProblemReason.WITHHELD else one.why).value,
-                one.message,
-            )
-            for one in outcome.problems
-        ]
+        problems = [(one.path, one.why.value, one.message) for one in outcome.problems]
         # A full pass ends only with the last slice of what it has set aside.
         self._is_full_pass_open |= run.paths is None
         is_abandoned = run.paths is not None and run.needs_full_pass

@@ -38,6 +38,7 @@ def read_status(ledger: Ledger, *, is_downloading: bool) -> Status:
     copies: dict[str, list[str]] = {path: [] for path in ledger.journal.conflicts.all()}
     for path, copy in sorted(ledger.conflict_copies().items()):
         copies.setdefault(copy.path, []).append(path)
+    # Releases up to 0.6.0 stored the reason of these paths as `ProblemReason.REFUSED`.
     withheld = {*ledger.journal.withheld.all(), *ledger.journal.exposing_moves.all()}
     waiting = ledger.journal.pending_count  # older releases do not record it
     rows = () if is_downloading else ledger.each_pending()

@@ -21,11 +21,6 @@ from aeorsync.device.folder.model.local import Fingerprint, SyncedState
 COMMIT_SIZE = 1000
 FILE_COUNT = 20_000
 PAGE_SIZE = 4096
-RELEASED_LOOKUP = (
-    "SELECT path, entries.*, shared, local FROM entries LEFT JOIN permissions USING (folder, name)"
-    " JOIN folders ON id = folder WHERE kind = 2 AND content = ? LIMIT ?"
-)
-"""The query of 0.5.0."""
 
 
 @pytest.fixture(autouse=True)
@@ -93,7 +88,7 @@ def test_equal_files_are_found_in_all_groups(ledger: Ledger) -> None:
     assert ledger.duplicated_contents() == {content_of(7)}
 
 
-def test_lookups_of_this_and_of_older_clients_do_not_read_all_rows(ledger: Ledger) -> None:
+def test_lookups_do_not_read_all_rows(ledger: Ledger) -> None:
     import_files(ledger, 0, FILE_COUNT)
     back = RecentDeletion("back", content_of(7), 0, 0, 0, is_young=False)
     gone = RecentDeletion("gone", content_of(-1), 0, 0, 0, is_young=False)
@@ -102,7 +97,6 @@ def test_lookups_of_this_and_of_older_clients_do_not_read_all_rows(ledger: Ledge
     for lookup in (
         lambda: ledger.find_by_content(gone.content),
         lambda: ledger.recent.deletions(Side.LOCAL),
-        lambda: ledger.select(RELEASED_LOOKUP, (gone.content, 1)),
     ):
         assert count_steps(ledger._db, lookup) < FILE_COUNT / 20
 

@@ -22,7 +22,7 @@ SYNCED = SyncedState(
     Fingerprint(Kind.FILE, *FINGERPRINT_FIELDS[1:]), 7, b"hash", b"chunks", '"etag"', "v"
 )
 
-# Rows that released clients write and read: name, stored text, attribute and value.
+# Rows that released clients have written: name, stored text, attribute and value.
 RELEASED_FORMATS: list[tuple[str, str, str, object]] = [
     ("cursor", "c0ffee", "cursor", "c0ffee"),
     ("cluster", "brave", "cluster", "brave"),
@@ -70,7 +70,7 @@ RELEASED_FORMATS: list[tuple[str, str, str, object]] = [
         {"a": SYNCED},
     ),
 ]
-# Written with a further field at the end, the permissions, which released clients skip.
+# Written with a further field at the end, the permissions.
 EXTENDED_FORMATS = {
     "sent 0a": (
         '[["a",[2,5,7,9,11,true],7,"aGFzaA==","Y2h1bmtz",true,null],["b",null,0,"","",false,null]]'

@@ -51,7 +51,7 @@ def diff_page(
     *, full: bool = True, more: bool = False, root: str = "c1", **changes: object
 ) -> Any:
     """A page of changes, as JSON."""
-    return {"root_hash": root, "changes": changes, "full": full, "more": more}
+    return {"root_hash": root, "changes": changes, "full": full, "more": more, "cluster": "c"}
 
 
 @dataclass
@@ -122,8 +122,9 @@ class HostileServer:
         """Claim that every version was replaced."""
         return VersionStatusReply([], [*versions])
 
-    async def shared_paths(self) -> None:
-        """Know nothing of shares."""
+    async def shared_paths(self) -> list[str]:
+        """Report no shares."""
+        return []
 
     async def find_exposing_moves(self, moves: Mapping[str, str]) -> set[str]:
         """Nothing is shared here."""
@@ -177,10 +178,6 @@ class HostileServer:
         """Record the chunks."""
         del volatile, after, coming
         self.sent += chunks
-
-    async def supports_deltas(self) -> bool:
-        """Return False."""
-        return False
 
     async def chunk_parts(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
         """Return no parts."""

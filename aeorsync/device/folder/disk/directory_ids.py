@@ -2,7 +2,7 @@
 
 A directory's *ID* is a hash of its inode number and birth time. It survives a rename, and a new
 directory with the same name has a different one. The ledger stores it as `SyncedState.mtime_ns`,
-which directories do not otherwise use, so it is dropped with its row and older releases ignore it.
+which directories do not otherwise use, so it is dropped with its row.
 
 The upper bits identify the root. They change when the whole folder is copied or restored, and
 earlier IDs then count as unknown. Blocking.
@@ -92,7 +92,7 @@ def store_ids(ledger: Ledger, ids: Mapping[str, int]) -> None:
 
 
 def store_missing_ids(root: SafeRoot, ledger: Ledger) -> None:
-    """Store the ids that a released client did not, or that a restore made useless."""
+    """Store the ids that an older ledger lacks, or that a restore made useless."""
     prefix = read_prefix(root)
     rows = ledger.select(
         "SELECT path, name FROM entries JOIN folders ON id = folder"

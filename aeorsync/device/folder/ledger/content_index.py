@@ -6,8 +6,8 @@ join the last group until it is full, so a commit rewrites at most the pages of 
 directory never changes its group, so a single huge directory gains nothing.
 
 Queries name only the content. SQLite then searches each group in turn (a *skip-scan*), which it
-does only if ``sqlite_stat1`` says that groups are large. So the queries of older clients use this
-index too, and ours use the plain index of a ledger that could not be migrated yet.
+does only if ``sqlite_stat1`` says that groups are large. The same queries use the plain index of a
+ledger that could not be migrated yet.
 
 A lookup takes two seeks for each group. Many lookups are cheaper in the order of their hashes,
 because they then share pages.

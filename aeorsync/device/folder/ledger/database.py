@@ -27,19 +27,17 @@ _SCRATCH_SETTINGS: Final = ("locking_mode=EXCLUSIVE", "synchronous=OFF", "secure
 
 SCHEMA_VERSION: Final = 1
 PRIVATE_SCHEMA_VERSION: Final = 2
-"""The schema version of private folders. Older clients, which would not encrypt, refuse it."""
 _SCHEMA_VERSIONS: Final = {
     (False, False): SCHEMA_VERSION,
     (True, False): PRIVATE_SCHEMA_VERSION,
     (False, True): 3,
     (True, True): 4,
 }
-"""The versions by whether the folder is private, and whether it backs a mount. Older clients
-would take a mount's online-only files for deleted."""
+"""The versions by whether the folder is private, and whether it backs a mount."""
 _MOVED_SCHEMA_VERSION: Final = 5
-"""A plain folder that has followed its path. Older clients would sync it with the old one."""
+"""A plain folder that has followed its path."""
 _HOME_SCHEMA_VERSION: Final = 6
-"""A home, moved or not. Older clients would upload the shares into the own folder."""
+"""A home, moved or not."""
 SCHEMA: Final = """
 CREATE TABLE folders (
     id   INTEGER PRIMARY KEY,

@@ -2,11 +2,11 @@
 
 A deselected file has no synced state, so that it never appears deleted. Its last synced content
 hash shows later whether an edit is based on the server's version (`stages.former_state`). Older
-clients store the version's id instead, which a rename changes. A directory has a row ``PATH/.``
+clients stored the version's id instead, which a rename changes. A directory has a row ``PATH/.``
 with its ID on the disk (`disk.directory_ids`), and a row ``PATH/..`` with its identity on the
 server.
 
-The table is created when it is first needed, and older clients ignore it. Blocking.
+The table is created when it is first needed. Blocking.
 """
 
 from collections.abc import Callable, Iterable, Mapping

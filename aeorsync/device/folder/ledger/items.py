@@ -7,8 +7,8 @@
     moves    recent move   both paths, the identities there, and the day
 
 A path whose two identities differ is *displaced*: its item was moved, deleted or replaced on the
-server. The synced path itself is the empty path. Older clients ignore both tables. If they leave a
-row outdated, the server refuses the commit that relies on it. Blocking and thread-safe.
+server. The synced path itself is the empty path. If a row is outdated, the server refuses the
+commit that relies on it. Blocking and thread-safe.
 """
 
 from collections.abc import Collection, Iterable, Mapping

@@ -1,8 +1,8 @@
 """The journal: the ledger's key-value records for everything except the synced state.
 
 The table ``notes`` maps names to text values. Only this module knows the names and accesses the
-table. Older releases open these ledgers and vice versa, so names and value formats must not
-change, and unknown records are left alone.
+table. Released ledgers must still open, so names and value formats must not change. Unknown
+records are left alone.
 
     journal.cursor                       a value, or None if it is not set
     journal.cursor = page.root_hash      sets it; None removes it
@@ -267,7 +267,7 @@ class Tombstones:
         """Write tombstones from the synced states of paths. Expire old ones once a day."""
         day = now_ns // _DAY_NS
         rows = [
-            # The slash hides a folder, which has no version, from released clients.
+            # The slash marks a folder, which has no version.
             (
                 _TOMBSTONE_PREFIX + path + "/" * is_folder(synced),
                 f"{day} {synced.version} {synced.base}",
@@ -430,8 +430,8 @@ class Journal:
     """The position up to which remote changes were read. See also `request_listing`."""
     cluster = NamedRecord("cluster", TEXT_CODEC)
     """Name of the cluster that the folder is synced with (`observe.changes`)."""
-    checks_bare_versions = NamedRecord("bare-versions", FLAG_CODEC)
-    """Whether the server is asked about versions whose ETags a new signing key has voided."""
+    has_voided_etags = NamedRecord("bare-versions", FLAG_CODEC)
+    """Whether a new signing key has voided the ETags. Their versions are still queried."""
     policies = NamedRecord("policies", TEXT_CODEC)
     """The server's policies at the cursor. Other policies may cause other conflicts."""
     server_in_doubt = NamedRecord("doubt", FLAG_CODEC)

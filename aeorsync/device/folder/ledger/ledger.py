@@ -174,7 +174,7 @@ class Ledger(LedgerFile):
         """Clear the ETags of all synced versions, because no server accepts them any more."""
         self.write("UPDATE entries SET base = ''", [()])
         self.journal.open_versions.clear()
-        self.journal.checks_bare_versions = None
+        self.journal.has_voided_etags = None
 
     def synced_state(self, path: str) -> SyncedState | None:
         """Return the synced state of a path, or None if it has none."""

@@ -1,7 +1,6 @@
 """The ledger's table of read permissions (`folder.model.permissions`).
 
-Older clients do not know the table, and may go on with the same ledger. So triggers delete a row
-whenever any client replaces or deletes its entry: a row is either right or missing.
+Triggers delete a row whenever its entry is replaced or deleted: a row is either right or missing.
 """
 
 import sqlite3

@@ -5,12 +5,8 @@ because the first one may fail before it has told its peers. Blocking.
 """
 
 from collections.abc import Callable, Mapping
-from typing import Final
 
 from aeorsync.device.folder.ledger.journal import PathRecords, Receipt
-
-OLD_NODE: Final = 0
-"""Stands for every node that is too old to state its ID, or to accept a report."""
 
 
 def select_unreported(
@@ -29,7 +25,7 @@ def select_unreported(
         receipt = receipts.get(path)
         if receipt is None or receipt.subject != subjects[path] or node not in receipt.nodes:
             return False
-        return node == OLD_NODE or receipt.cursor != cursor
+        return receipt.cursor != cursor
 
     return {path: subject for path, subject in subjects.items() if not is_reported(path)}
 

@@ -1,7 +1,7 @@
 """The ledger's tables of the files that were added and deleted within the last day.
 
-The mass-deletion guard reads them (`guard.deletion_guard`). Older clients ignore the tables, so
-rows may be missing; then the guard counts only the deletions of the current pass.
+The mass-deletion guard reads them (`guard.deletion_guard`). An older ledger has no rows yet, so
+the guard then counts only the deletions of the current pass.
 
 Times are milliseconds since the Unix epoch. A file was *born* when it first came into the folder,
 under any name; 0 stands for more than a day ago. ``side`` is where the client made the change.

@@ -15,8 +15,8 @@ only that file, and accesses neither the folder nor the server. The status file 
 Losing it loses only a report. Losing a ledger makes the next pass compare everything by content.
 
 The ledger belongs to a cluster, so all addresses of its nodes and proxies lead to the same record.
-A server that does not name its cluster (an old one, or one that never responded) is identified by
-its address alone.
+A record without the cluster's name (an older one, or one whose server never responded) is
+identified by its address alone.
 
 On a volume that ignores case, a folder has many spellings. There its record is found by the
 folder's volume and file ID.
@@ -69,7 +69,7 @@ class FolderState(Enum):
     PROBLEMS = "problems"
     OFFLINE = "offline"
     STOPPED = "stopped"
-    PAUSED = "paused"  # never stored, because older versions could not read it
+    PAUSED = "paused"  # never stored; it follows from `user_pauses`
 
 
 class StoredProblem(msgspec.Struct, frozen=True):
@@ -119,20 +119,20 @@ class StatusRecord(msgspec.Struct, frozen=True, kw_only=True):
         url: The address by which the server was reached last.
         cluster: Name of its cluster; empty while that is not known.
         addresses: All other addresses by which the cluster was reached.
-        login_id: Names the login of the last sync (`service.attention`). Older versions drop it.
+        login_id: Names the login of the last sync (`service.attention`).
         options: Those of the last sync, which ``aeorsync restore`` uses too. None if a version
-            before 0.2.0 made it; such a client does not pause for a restore either.
+            before 0.2.0 made it.
         reason: Why it is ``offline`` or ``stopped``, for the user.
         exit_code: Exit code of the process that stopped; 0 while it runs, or if it ended well.
         cause: The `events.Cause` that a watching client waits for; empty for none. The state is
-            ``offline`` or ``stopped`` then, because older versions can read no others.
+            ``offline`` or ``stopped`` then.
         since: When that cause began.
         started_at: When the watching client started, or resumed from a pause; 0 if the last run
             was a single one, or ended with an error or by Ctrl-C.
         pid: The process of the watching client.
         command: The command that syncs the watched folder once.
         is_starting: Whether the client has yet to complete a pass since it opened the folder.
-        can_pause: Whether the client obeys `user_pauses`. Older versions drop this field.
+        can_pause: True once a client has run; 0.6.0 reads it.
         settings_problem: Why the client cannot apply the current ``aeorsync.toml``; else empty.
         last_pass: When a pass ended that reached the server.
         offline_since: Since when the server cannot be reached; 0 while it can.
@@ -406,7 +406,7 @@ class FolderRegistry:
         """Return a new record for a folder; the same arguments give the same one.
 
         But if the folder that was there has another path now, its record stays. ``name`` is that
-        of the cluster, or the address of a server that does not name it.
+        of the cluster, or the address of a server that has not responded yet.
         """
         key = "\0".join((str(local), name, path)).encode(errors="surrogateescape")
         while True:

@@ -1,7 +1,6 @@
 """The ledger's table of file contents that have yet to be lent.
 
-Triggers fill it in the transaction that changes a synced state, so no crash and no older client
-can leave a file out.
+Triggers fill it in the transaction that changes a synced state, so no crash can leave a file out.
 
     change of a synced file                          what is listed
     -----------------------                          --------------

@@ -16,7 +16,6 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.client.calls.chunk_frames import ChunkProducer
-from aeorsync.core import modes
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.home import SHARED_NAME, Home
 from aeorsync.core.paths import path_to_literal_glob
@@ -81,7 +80,7 @@ class Server(Protocol):
         """
 
     async def node_id(self) -> int:
-        """Return the ID of the node, or 0 if it is older than 0.6.0."""
+        """Return the ID of the node."""
 
     async def report_vanished(
         self, items: Mapping[str, int], *, is_behind: bool, folders: Sequence[str] = ()
@@ -124,9 +123,6 @@ class Server(Protocol):
         only_replace: bool = False,
     ) -> CloneReply:
         """Let a server on this machine share the blocks of open files, one for each piece."""
-
-    async def supports_deltas(self) -> bool:
-        """Return whether the server can build chunks from deltas."""
 
     async def chunk_parts(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
         """Return the parts of some chunks, by id, without those that the server cannot give."""
@@ -172,8 +168,8 @@ class Server(Protocol):
 class SharingServer(Protocol):
     """The further API for a folder that contains shares. A private folder has none."""
 
-    async def shared_paths(self) -> list[str] | None:
-        """Return what is shared with this person, or None if the server is too old to say."""
+    async def shared_paths(self) -> list[str]:
+        """Return what is shared with this person."""
 
     async def restore_deleted(self, path: str) -> None:
         """Restore the file that was last deleted at a path."""
@@ -399,10 +395,7 @@ def entry_to_state(entry: sync.FileAdded | sync.LinkAdded) -> RemoteState:
 
 def _file_to_state(file: sync.FileAdded) -> RemoteState:
     if file.content_hash is None or file.version is None:
-        raise BadRequestError("the server is too old: it lists files without their hashes")
-    # Old nodes do not send modes, but the content type of the version contains them.
-    media_type = file.content_type or ""
-    has_mode = modes.has_mode_mark(media_type)
+        raise BadRequestError("the server lists files without their hashes")
     return RemoteState(
         Kind.FILE,
         _hash_from_hex(file.content_hash),
@@ -413,9 +406,9 @@ def _file_to_state(file: sync.FileAdded) -> RemoteState:
         file.base or file.etag or "",
         file.version,
         tuple(map(_to_losing_version, file.losers)),
-        parse_closed(file.mode) | (modes.restricted_read_bits(media_type) if has_mode else 0),
+        parse_closed(file.mode),
         (file.etag or "") if file.losers else "",
-        file.reopened or has_mode,
+        file.reopened,
         file.merged,
     )
 

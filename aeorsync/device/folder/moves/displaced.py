@@ -1,7 +1,6 @@
 """Asks the server where the displaced items of a folder (`ledger.items`) are now."""
 
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
 
 from msgspec.structs import replace
 
@@ -13,7 +12,7 @@ from aeorsync.device.folder.model.remote import RemoteScope, is_file, is_folder
 from aeorsync.device.folder.moves import selection
 from aeorsync.device.folder.moves.carried import locate_carried_files
 from aeorsync.device.folder.moves.records import PathMap
-from aeorsync.errors import BadRequestError, NotFoundError
+from aeorsync.errors import BadRequestError
 from aeorsync.runtime import blocking
 from aeorsync.wire.items import ItemLocation
 from aeorsync.wire.sync import ClientVersion
@@ -114,7 +113,7 @@ class DisplacedItems:
         """Ask for the items that have no target yet, by the paths that they had in ``origin``."""
         wanted = {origin.absolute(path): path for path in paths - self.targets.keys()}
         identities = {server_path: self.identity_of(path) for server_path, path in wanted.items()}
-        located = await self._request_locations(identities)
+        located = await self._context.server.locate(identities)
         for server_path, path in wanted.items():
             location = located.get(server_path, ItemLocation("gone"))
             self.locations[path] = location
@@ -134,7 +133,7 @@ class DisplacedItems:
             return
         scope = self._context.scope
         references = {scope.absolute(move.target): move.arrived_as for move in moves}
-        located = await self._request_locations(references)
+        located = await self._context.server.locate(references)
         taken = set(self.targets.values())
         for move in moves:
             server_path = scope.absolute(move.target)
@@ -160,13 +159,6 @@ class DisplacedItems:
             self.targets[move.source] = target
             self.found_by_memory.add(move.source)
             taken.add(target)
-
-    async def _request_locations(self, identities: dict[str, int]) -> dict[str, ItemLocation]:
-        """Ask the server for the items that had some identities, by their paths on the server."""
-        try:
-            return await self._context.server.locate(identities)
-        except NotFoundError:  # an older node has responded
-            return {}
 
     def _find_remembered_moves(self, paths: set[str]) -> list[RememberedMove]:
         """Return the remembered moves of the displaced items at some paths. Blocking.
@@ -206,9 +198,8 @@ class DisplacedItems:
             return
         no_version = ClientVersion("", "")
         queries = {scope.absolute(path): no_version for path in paths}
-        with suppress(NotFoundError):  # an older node has responded
-            reply = await self._context.server.version_status(queries)
-            self.hidden = set(map(scope.relative, reply.hidden))
+        reply = await self._context.server.version_status(queries)
+        self.hidden = set(map(scope.relative, reply.hidden))
 
     @property
     def carried(self) -> set[str]:

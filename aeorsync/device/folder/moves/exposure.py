@@ -14,7 +14,7 @@ The message about a directory's waiting rename may name one of its subdirectorie
 """
 
 from collections import defaultdict
-from collections.abc import Container, Mapping
+from collections.abc import Mapping
 from typing import Final
 
 from aeorsync.core.plurals import join_first
@@ -27,7 +27,6 @@ from aeorsync.device.folder.model.waits import Wait
 from aeorsync.device.folder.moves.on_disk import Rename
 from aeorsync.device.folder.moves.records import PathMap
 from aeorsync.device.folder.plan.withheld import withheld_predicate
-from aeorsync.errors import NotFoundError
 from aeorsync.runtime import blocking, command_lines
 
 type _UnsentWork = Mapping[str, dict[str, str]]
@@ -85,9 +84,8 @@ async def find_exposed(
     """
     absolute = context.scope.absolute
     old_scope = former_scope or context.scope
-    exposed = await _ask_server(
-        context, {absolute(new): old_scope.absolute(old) for new, old in sources.items()}
-    )
+    moves = {absolute(new): old_scope.absolute(old) for new, old in sources.items()}
+    exposed = await context.server.find_exposing_moves(moves)
     return {new for new in sources if absolute(new) in exposed}
 
 
@@ -115,14 +113,6 @@ async def find_exposed_directories(context: PassContext, paths: list[str]) -> se
     }
     exposed_files = await find_exposed(context, sources)
     return {local.parent(path) for path in exposed_files}
-
-
-async def _ask_server(context: PassContext, sources: dict[str, str]) -> Container[str]:
-    """Return those new paths on the server that have more readers than their old ones."""
-    try:
-        return await context.server.find_exposing_moves(sources)
-    except NotFoundError:  # an older node cannot tell
-        return ()
 
 
 def _find_unsent_work(
@@ -178,7 +168,7 @@ async def _exposes_whole_folder(context: PassContext, former_scope: RemoteScope 
         return False
     new_path = context.scope.absolute(WHOLE_FOLDER)
     old_path = former_scope.absolute(WHOLE_FOLDER)
-    return new_path in await _ask_server(context, {new_path: old_path})
+    return new_path in await context.server.find_exposing_moves({new_path: old_path})
 
 
 def _record_exposing(

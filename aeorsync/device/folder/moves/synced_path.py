@@ -24,7 +24,7 @@ from aeorsync.device.folder.model.events import Noted, Report
 from aeorsync.device.folder.model.local import WHOLE_FOLDER
 from aeorsync.device.folder.model.remote import RemoteScope
 from aeorsync.device.folder.pair import SyncPair
-from aeorsync.errors import ConflictError, NotFoundError
+from aeorsync.errors import ConflictError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import folder_command
 from aeorsync.wire.items import ItemLocation
@@ -92,10 +92,7 @@ async def find_refilled(pair: SyncPair) -> PathChoice | None:
     vacated = await blocking.run(lambda: pair.ledger.journal.vacated_paths)
     if not vacated:
         return None
-    try:
-        locations = await pair.server.locate({path: vacated[path].created for path in vacated})
-    except NotFoundError:  # an older node has responded
-        return None
+    locations = await pair.server.locate({path: vacated[path].created for path in vacated})
     for path, move in vacated.items():
         location = locations.get(path)
         if location is None or location.path is None or location.successor is None:

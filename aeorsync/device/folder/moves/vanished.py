@@ -22,11 +22,10 @@ from aeorsync.device.folder.model import local
 from aeorsync.device.folder.model.local import LocalChange, LocalChanges
 from aeorsync.device.folder.model.steps import Plan, paths_of
 from aeorsync.device.folder.model.waits import OUTSIDE_LINK, Step, subtree_test
-from aeorsync.device.folder.moves import detection, old_nodes
+from aeorsync.device.folder.moves import detection
 from aeorsync.device.folder.pair import ScanScope
 from aeorsync.device.folder.scan.same_file import Match, find_file_moves, match_file
 from aeorsync.device.folder.upload.origins import find_moved_files
-from aeorsync.errors import NotFoundError
 from aeorsync.runtime import blocking
 
 _UNKNOWN_IDENTITY: Final = 0
@@ -100,10 +99,7 @@ async def report_once(
     reported = {} if isinstance(items, _AllItems) else dict(items[path] for path in new)
     folders = list(new) if items is _AllItems.IN_FOLDERS else []
     is_behind = items is _AllItems.ON_NODE
-    try:
-        await context.server.report_vanished(reported, is_behind=is_behind, folders=folders)
-    except NotFoundError:  # an older node has responded
-        await old_nodes.warn_of_denials(context, [*reported, *folders], is_behind=is_behind)
+    await context.server.report_vanished(reported, is_behind=is_behind, folders=folders)
     await blocking.run(_record, ledger, records, new, node, cursor)
 
 

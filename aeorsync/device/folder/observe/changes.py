@@ -21,7 +21,6 @@ address:
     a name     the same name                           the same cluster
     a name     another, with ours as a former name     the same cluster, with a new signing key
     a name     another name                            nothing is changed, and the user decides
-    a name     nothing (an old server)                 it is identified by its address alone
 
 A server that lists everything may be another node or a restore of an older backup, or the key may
 now have less access. An unlisted path was therefore not necessarily deleted, and `unseen` checks
@@ -58,7 +57,6 @@ from aeorsync.device.folder.observe.former_etags import FormerETags
 from aeorsync.errors import ConflictError, CorruptError, UnavailableError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import start_over_command
-from aeorsync.wire.blobs import ConfigReply
 from aeorsync.wire.sync import ClientVersion, DiffReply
 
 _SAMPLE_SIZE: Final = 200
@@ -144,7 +142,7 @@ class RemoteChangeReader:
         self._conflicted = conflicted
         self._former_etags = FormerETags(context.ledger)
         self._has_lost_deletions = False
-        self._cluster = ""
+        self._cluster: str | None = None
         self._is_known_cluster = False
         self._is_verified = False
         self._has_remote_root = False
@@ -227,7 +225,10 @@ class RemoteChangeReader:
         return await blocking.run(self._has_new_terms, page) and cursor is not None
 
     def _has_new_terms(self, page: DiffReply) -> bool:
-        """Whether the server has begun to report identities, or has other policies."""
+        """Whether the ledger has yet to learn the identities, or the server has other policies.
+
+        A folder that has become private loses its identities.
+        """
         has_new_items = page.items and not self._journal.knows_items
         if has_new_items or (self._journal.knows_items and not page.items):
             with self._ledger.transaction():
@@ -251,18 +252,15 @@ class RemoteChangeReader:
         return True
 
     async def _check_cluster(self, cluster: str, cursor: str | None) -> bool:
-        """Identify the cluster. Return whether the changes read so far must be discarded.
-
-        ``cluster`` is empty for an old server.
-        """
-        known = await blocking.run(self._known_cluster, cluster) if cluster else None
+        """Identify the cluster. Return whether the changes read so far must be discarded."""
+        known = await blocking.run(self._known_cluster, cluster)
         is_renamed = known not in {None, cluster}
         if is_renamed:
             config = await self._context.server.blob_config()
             if known not in config.formerly:
                 forget = start_over_command(self._context.root.path)
                 raise OtherClusterError(_OTHER_CLUSTER_MESSAGE.format(forget))
-            await blocking.run(self._store_renamed_cluster, cluster, config)
+            await blocking.run(self._store_renamed_cluster, cluster)
             self._report.has_new_etags = True
         self._cluster = cluster
         self._is_known_cluster = known is not None
@@ -280,11 +278,10 @@ class RemoteChangeReader:
             self._journal.cluster = name
         return known
 
-    def _store_renamed_cluster(self, name: str, config: ConfigReply) -> None:
+    def _store_renamed_cluster(self, name: str) -> None:
         """Store the new name; forget the ETags, which were signed with the old key."""
         with self._ledger.transaction():
             self._former_etags.void_all()
-            self._journal.checks_bare_versions = config.bare_versions
             self._journal.tombstones.clear()
             self._journal.request_listing()
             self._journal.cluster = name

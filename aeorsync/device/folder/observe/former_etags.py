@@ -36,6 +36,7 @@ class FormerETags:
         # `clear_etags` drops the open versions, but later saves need their content hashes.
         open_versions = journal.open_versions.all()
         ledger.clear_etags()
+        journal.has_voided_etags = True
         journal.open_versions.update(
             {path: replace(version, base="") for path, version in open_versions.items()}
         )

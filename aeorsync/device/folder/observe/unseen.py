@@ -41,7 +41,6 @@ downloaded again.
 import posixpath
 from collections.abc import Collection, Iterable, Mapping
 from collections.abc import Set as AbstractSet
-from contextlib import suppress
 from typing import Final
 
 import msgspec
@@ -60,9 +59,9 @@ from aeorsync.device.folder.model.steps import Plan, Upload
 from aeorsync.device.folder.model.waits import Wait
 from aeorsync.device.folder.observe.changes import RemoteReport
 from aeorsync.device.folder.scan.same_file import is_same_file
-from aeorsync.errors import AeorError, NotFoundError, UnavailableError
+from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
-from aeorsync.wire.sync import VOIDED_ETAG, ClientVersion, VersionStatusReply
+from aeorsync.wire.sync import VOIDED_ETAG, ClientVersion
 
 LAGGING_MESSAGE: Final = (
     "this server has not yet received the synced version from its cluster; both sides stay "
@@ -106,9 +105,6 @@ async def query_version_status(
     """Query the status of versions that remote changes would delete, replace or restore.
 
     The report's ``unreported_edits`` are queried too, and its ``recreated`` paths are not.
-
-    Raises:
-        UnavailableError: The server is too old to support this query.
     """
     unreported_edits = report.unreported_edits
     rows = {**dict.fromkeys(unreported_edits, b""), **dict(remote_changes)}
@@ -121,7 +117,8 @@ async def query_version_status(
     versions |= dict.fromkeys(tombstoned_directories, ClientVersion("", "", deleted=True))
     if not versions:
         return VersionStatus()
-    reply = await _request_status(context, versions)
+    queries = {context.scope.absolute(path): query for path, query in versions.items()}
+    reply = await context.server.version_status(queries)
     current = _select_listed(context, versions, reply.stands)
     current = current - resurrected.keys() - tombstoned_directories
     hidden = _select_listed(context, versions, reply.hidden) - tombstoned_directories
@@ -164,18 +161,6 @@ async def query_version_status(
         confirmed=frozenset(_select_listed(context, versions, reply.confirmed)),
         moved=frozenset(_select_listed(context, versions, reply.moved)),
     )
-
-
-async def _request_status(
-    context: PassContext, versions: Mapping[str, ClientVersion]
-) -> VersionStatusReply:
-    try:
-        return await context.server.version_status(
-            {context.scope.absolute(path): query for path, query in versions.items()}
-        )
-    except NotFoundError as error:
-        text = "the server cannot say which versions it has seen: it is too old"
-        raise UnavailableError(f"{text}. Nothing was changed") from error
 
 
 def _select_listed(
@@ -242,10 +227,9 @@ async def find_moved_without_version(
         for path, synced in states.items()
         if synced.content and not synced.version
     }
-    moved = set[str]()
-    if contents:
-        with suppress(NotFoundError):  # the server does not report versions at all
-            moved = await context.server.find_moved_contents(contents)
+    if not contents:
+        return set()
+    moved = await context.server.find_moved_contents(contents)
     return states.keys() & set(map(context.scope.relative, moved))
 
 
@@ -362,7 +346,7 @@ def _needs_query(ledger: Ledger, synced: SyncedState, row: bytes) -> bool:
         return not row
     if not synced.version:
         return False
-    return bool(synced.base or ledger.journal.checks_bare_versions)
+    return bool(synced.base or ledger.journal.has_voided_etags)
 
 
 def _has_voided_etag(ledger: Ledger, synced: SyncedState) -> bool:
@@ -370,7 +354,7 @@ def _has_voided_etag(ledger: Ledger, synced: SyncedState) -> bool:
 
     It may have the ETag of an older version instead (`folder.observe.former_etags`).
     """
-    if not (synced.version and ledger.journal.checks_bare_versions):
+    if not (synced.version and ledger.journal.has_voided_etags):
         return False
     return not covers_version(unquote(synced.base), synced.version)
 

@@ -5,7 +5,7 @@ that it will probably need in its request for changes, and the server sends thei
 This saves the round trip for the chunks.
 
 An announcement is only a hint. The plan alone decides what is written, an inline chunk is verified
-like any other, and a chunk that did not arrive is requested as usual. Older nodes send none.
+like any other, and a chunk that did not arrive is requested as usual.
 """
 
 from collections.abc import Iterable

@@ -6,7 +6,7 @@
    necessary, and their records move (`moves.follower`). Some moves wait (`moves.waiting`).
 
 The changes are then out of date. The pass collects them again and repeats this stage, until
-nothing moves. Private folders and older servers have no identities, and skip the stage.
+nothing moves. Private folders have no identities, and skip the stage.
 """
 
 from collections.abc import Awaitable, Callable

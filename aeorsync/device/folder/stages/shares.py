@@ -20,7 +20,7 @@ from aeorsync.device.folder.model.options import RestorePass, RestoreStep
 from aeorsync.device.folder.model.remote import SharingServer, is_folder
 from aeorsync.device.folder.pair import SyncPair
 from aeorsync.device.folder.plan import restoring
-from aeorsync.errors import ConflictError, DeniedError, NotFoundError, UnavailableError
+from aeorsync.errors import ConflictError, DeniedError, NotFoundError
 from aeorsync.runtime import blocking, presence
 from aeorsync.runtime.command_lines import command_line
 
@@ -32,11 +32,7 @@ _RESTORED_MESSAGE: Final = (
 async def check_shares(
     pair: SyncPair, context: PassContext, changes: LocalChanges, *, is_full: bool
 ) -> bool:
-    """Update `SyncPair.shares`. Return whether one was removed, so that a full pass must follow.
-
-    Raises:
-        UnavailableError: The folder is a home, and the node is too old for that.
-    """
+    """Update `SyncPair.shares`. Return whether one was removed, which requires a full pass."""
     can_have_shares = pair.scope.is_home or not pair.scope.prefix
     if not can_have_shares or pair.mount or pair.private:
         return False
@@ -85,13 +81,7 @@ def convert_to_home(folder: Path, ledger: Ledger, *, is_new_here: bool) -> None:
 
 
 async def _update_shares(server: SharingServer, pair: SyncPair) -> None:
-    shared = await server.shared_paths()
-    if shared is None and pair.scope.is_home:
-        raise UnavailableError(
-            "this server is too old for a home. Your files are kept, and syncing resumes "
-            "once it is upgraded"
-        )
-    relative_paths = map(pair.scope.relative, shared or ())
+    relative_paths = map(pair.scope.relative, await server.shared_paths())
     # This leaves out the shares outside of the folder, and the folder itself.
     pair.shares = {path for path in relative_paths if path}
     await blocking.run(setattr, pair.ledger.journal, "shares", sorted(pair.shares) or None)

@@ -41,7 +41,7 @@ from aeorsync.device.folder.siblings.sibling_copies import SiblingCopy
 from aeorsync.device.folder.siblings.sibling_reports import VanishedItem
 from aeorsync.device.folder.siblings.synced_folder import DiskId, SyncedFolder
 from aeorsync.device.folder.stages.collect import Changes
-from aeorsync.errors import AeorError, NotFoundError
+from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
 from aeorsync.wire.blobs import CommitRequest
 
@@ -250,8 +250,7 @@ class SiblingMoves:
         stored = await blocking.run(handover.read_arrivals, self._context.ledger)
         for file, arrivals in stored.items():
             waiting = await blocking.run(handover.receive_arrivals, self._folder, arrivals)
-            with suppress(NotFoundError):  # an older node has responded
-                waiting = await self._adopt_moved(waiting, read_remote)
+            waiting = await self._adopt_moved(waiting, read_remote)
             await blocking.run(handover.keep_only, file, arrivals, waiting)
 
     async def _adopt_moved(

@@ -42,14 +42,14 @@ class RecipeSender:
         if len(some) > _MAX_SMALL_EDIT_CHUNKS:
             return
         bases = _distinct_bases(self._find_delta_bases(some))
-        if bases and await self._context.server.supports_deltas():
+        if bases:
             self._prefetched = await self._context.server.chunk_parts(bases)
 
     async def send(self, chunks: Sequence[Chunk]) -> list[Chunk]:
         """Send recipes for some chunks, and return the chunks that must be sent whole."""
         large = [chunk.id for chunk in chunks if len(chunk.stored) >= MIN_DELTA_CHUNK_SIZE]
         bases = {} if self._is_disabled else await blocking.run(self._find_delta_bases, large)
-        if not bases or not await self._context.server.supports_deltas():
+        if not bases:
             return list(chunks)
         signatures = dict(self._prefetched)
         if requested := [base for base in _distinct_bases(bases) if base not in signatures]:
