@@ -25,7 +25,7 @@ def main() -> int:
             if not faulthandler.is_enabled():
                 faulthandler.enable(2)  # a native crash prints each thread's traceback to stderr
             if terminal.is_all_output_discarded():
-                from aeorsync.cli.devices.service_process import run_unattended  # noqa: PLC0415
+                from aeorsync.config.service_process import run_unattended  # noqa: PLC0415
 
                 return run_unattended(words, run)
         return run(words)

@@ -13,12 +13,12 @@ import typer
 from msgspec.structs import replace
 
 from aeorsync.cli.commands import Commands, flag
-from aeorsync.cli.devices.joined_node import record_joined_node
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.setting_option import setting_option, with_setting_options
 from aeorsync.config.settings import is_service, load, misspelled_variable_warnings
 from aeorsync.config.switches import is_debug_enabled
 from aeorsync.errors import RetryableStartupError, StartupError
+from aeorsync.node.operations.joined_node import record_joined_node
 
 EPILOG: Final = """\
 Examples:

@@ -128,7 +128,7 @@ def _check_storage(caller: RequestOptions, node: TargetNode) -> tuple[list[objec
         return [], []
     # Imported here: they load the sync client.
     from aeorsync.cli.devices import shared_blocks  # noqa: PLC0415
-    from aeorsync.cli.devices.logins import is_on_server  # noqa: PLC0415
+    from aeorsync.device.setup.logins import is_on_server  # noqa: PLC0415
 
     if caller.url or caller.profile:
         listed = [folder for folder in listed if is_on_server(folder, node)]

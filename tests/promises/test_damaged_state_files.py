@@ -5,15 +5,15 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.devices.joined_node import find_joined_node
-from aeorsync.cli.devices.service import mount_services
 from aeorsync.config import service_environment
+from aeorsync.config.service_definitions import mount_services
 from aeorsync.device.folder.ledger.registry import FolderRegistry
 from aeorsync.device.folder.ledger.user_pauses import Pauses
 from aeorsync.device.folder.local_checks import last_synced
 from aeorsync.device.folder.model.remote import RemoteScope
 from aeorsync.device.service.mounts import MountPoint
 from aeorsync.errors import StartupError
+from aeorsync.node.operations.joined_node import find_joined_node
 from aeorsync.node.storage.data_folder import DataFolder
 
 GARBAGE = b'{"\xff'

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.devices.service import node_service, sync_service
+from aeorsync.config.service_definitions import node_service, sync_service
 from aeorsync.config.settings import Exit
 from aeorsync.runtime import service_log
 from aeorsync.system.posix.cron import Cron

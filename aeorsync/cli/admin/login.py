@@ -11,7 +11,6 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, argument, flag, option
-from aeorsync.cli.devices.setup_marker import remove_setup_marker
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_requests import JsonOption, ProfileOption
@@ -44,6 +43,7 @@ from aeorsync.core.addresses import is_loopback_url
 from aeorsync.core.auth.codes import looks_like_code
 from aeorsync.core.text import decode_text
 from aeorsync.errors import NotFoundError, StartupError, UnauthorizedError
+from aeorsync.node.operations.setup_marker import remove_setup_marker
 from aeorsync.runtime import state_files
 from aeorsync.runtime.state_files import StateFileError
 from aeorsync.system import user
@@ -180,7 +180,7 @@ def _find_revoked_server_login(url: str | None, profile: str | None) -> Profile 
 def _renew_server_login(login: Profile, *, as_json: bool) -> None:
     """Give the login of this machine's server a new root key, made from its data folder."""
     # Imported here: they load the stores.
-    from aeorsync.cli.devices.server_login import sign_in_on_server  # noqa: PLC0415
+    from aeorsync.node.operations.server_login import sign_in_on_server  # noqa: PLC0415
     from aeorsync.node.storage.data_folder import DataFolder  # noqa: PLC0415
 
     folder = DataFolder(app_directory("XDG_DATA_HOME"))
@@ -199,7 +199,7 @@ def _store_login(
 ) -> None:
     """Check a login, store it as a profile, and print the result."""
     version = _verify_login(node)
-    from aeorsync.cli.devices.logins import replace_login  # noqa: PLC0415  # loads much
+    from aeorsync.device.setup.logins import replace_login  # noqa: PLC0415  # loads much
 
     file = replace_login(name, node, is_named=is_named, is_api_key=is_api_key)
     remove_setup_marker()
@@ -228,7 +228,7 @@ def _obtain_key(
 ) -> Iterator[TargetNode]:
     """Yield the server with the key from a code, from a person's password, or as given."""
     from aeorsync.cli.admin import trust  # noqa: PLC0415  # loads HTTP
-    from aeorsync.cli.devices.redeemed_code import redeeming  # noqa: PLC0415
+    from aeorsync.device.setup.redeemed_code import redeeming  # noqa: PLC0415
 
     if looks_like_code(secret):
         others = {"--cluster-ca": cluster_ca, "--fingerprint": fingerprint}
@@ -289,8 +289,8 @@ def _verify_login(node: TargetNode) -> str:
 @commands.command("logout", epilog=LOGOUT_EPILOG)
 def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> None:
     """Remove a stored login. The key stays valid (see aeorsync keys)."""
-    from aeorsync.cli.devices.redeemed_code import forget_redeemed_code  # noqa: PLC0415
     from aeorsync.device.service import attention  # noqa: PLC0415  # loads the registry
+    from aeorsync.device.setup.redeemed_code import forget_redeemed_code  # noqa: PLC0415
 
     forget_redeemed_code()
     name, profiles = _profile_name(profile), Profiles.for_current_user()

@@ -4,16 +4,16 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from aeorsync.cli.devices.joined_node import find_joined_node, forget_joined_node
-from aeorsync.cli.devices.service import find_managers
 from aeorsync.cli.devices.service_command import ServiceName, remove_installed
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import make_console
 from aeorsync.cli.printing import print_notice
+from aeorsync.config.service_definitions import find_managers
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.target import is_own_server
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError
+from aeorsync.node.operations.joined_node import find_joined_node, forget_joined_node
 from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.system import files
 

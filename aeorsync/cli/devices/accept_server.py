@@ -22,22 +22,22 @@ from aeorsync.cli.admin.trust import UNENCRYPTED_WARNING, RedeemedCode
 from aeorsync.cli.cluster.overview import format_speed
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.devices.data_location import choose_data_folder, other_data_folder
-from aeorsync.cli.devices.joined_node import find_joined_node
 from aeorsync.cli.devices.local_node import running_node
-from aeorsync.cli.devices.redeemed_code import is_redeemed, redeeming
-from aeorsync.cli.devices.server_login import sign_in_on_server
-from aeorsync.cli.devices.service import find_managers, node_service
 from aeorsync.cli.output.text import make_console, print_json, printable_text
 from aeorsync.cli.printing import print_notice, print_text, print_warning
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.requests import send_request
+from aeorsync.config.service_definitions import find_managers, node_service
 from aeorsync.config.settings import Exit, Settings, TargetNode, load, resolve_target
 from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.plurals import format_size
+from aeorsync.device.setup.redeemed_code import is_redeemed, redeeming
 from aeorsync.errors import StartupError, UnauthorizedError
+from aeorsync.node.operations.joined_node import find_joined_node
+from aeorsync.node.operations.server_login import sign_in_on_server
 from aeorsync.node.server.open_data import join_before_first_start
 from aeorsync.node.server.web_server import listen
 from aeorsync.node.storage.data_folder import DataFolder

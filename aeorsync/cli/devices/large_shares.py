@@ -7,7 +7,6 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from aeorsync.cli.devices.nesting import folders_on
 from aeorsync.cli.file_client import is_folder, run_with_client
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import make_console
@@ -21,6 +20,7 @@ from aeorsync.core.plurals import format_size
 from aeorsync.device.folder.model.remote import RemoteScope
 from aeorsync.device.service.selection import exclusion_pattern
 from aeorsync.device.service.user_records import user_registry
+from aeorsync.device.setup.nesting import folders_on
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.system import volumes

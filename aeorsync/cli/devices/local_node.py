@@ -21,19 +21,24 @@ from aeorsync.cli.devices.data_location import (
     other_data_folder,
     switch_data_link,
 )
-from aeorsync.cli.devices.joined_node import JoinedNode, find_joined_node, forget_joined_node
-from aeorsync.cli.devices.server_login import sign_in_on_server
-from aeorsync.cli.devices.service import find_managers, install, node_service, print_service_limits
-from aeorsync.cli.devices.setup_marker import is_setup_unfinished, mark_setup_unfinished
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.printing import print_remark
 from aeorsync.config.hints import address_of_other_node
+from aeorsync.config.service_definitions import (
+    find_managers,
+    install,
+    node_service,
+    print_service_limits,
+)
 from aeorsync.config.settings import Exit, TargetNode, is_loopback
 from aeorsync.config.target import is_own_server, is_unconfigured, stored_key
 from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.addresses import DEFAULT_PORT
 from aeorsync.errors import AeorError, ResponseTimeoutError, UnavailableError
+from aeorsync.node.operations.joined_node import JoinedNode, find_joined_node, forget_joined_node
+from aeorsync.node.operations.server_login import sign_in_on_server
+from aeorsync.node.operations.setup_marker import is_setup_unfinished, mark_setup_unfinished
 from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.remote.authority_file import load_client_trust
 from aeorsync.remote.connection import Connection

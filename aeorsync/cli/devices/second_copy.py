@@ -6,9 +6,6 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from aeorsync.cli.devices import needed_space
-from aeorsync.cli.devices.needed_space import SizedFile, total_size, without_cloned
-from aeorsync.cli.devices.nesting import folders_on
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import make_console
@@ -18,6 +15,9 @@ from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.core.plurals import format_size
+from aeorsync.device.setup import needed_space
+from aeorsync.device.setup.needed_space import SizedFile, total_size, without_cloned
+from aeorsync.device.setup.nesting import folders_on
 from aeorsync.errors import AeorError
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.disk_reserve import disk_reserve

@@ -10,7 +10,11 @@ from typing import Annotated, Any, Final
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, UsageError, argument
-from aeorsync.cli.devices.service import (
+from aeorsync.cli.node_requests import JsonOption
+from aeorsync.cli.output.text import make_console, print_json, print_lines
+from aeorsync.cli.printing import print_text
+from aeorsync.config import folders
+from aeorsync.config.service_definitions import (
     MountService,
     find_managers,
     install,
@@ -19,10 +23,6 @@ from aeorsync.cli.devices.service import (
     print_service_limits,
     sync_service,
 )
-from aeorsync.cli.node_requests import JsonOption
-from aeorsync.cli.output.text import make_console, print_json, print_lines
-from aeorsync.cli.printing import print_text
-from aeorsync.config import folders
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory

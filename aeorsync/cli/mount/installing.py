@@ -12,12 +12,6 @@ from urllib.parse import quote
 
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.devices.folder_setup import save_service_environment
-from aeorsync.cli.devices.service import (
-    MountService,
-    find_managers,
-    install,
-    print_service_limits,
-)
 from aeorsync.cli.devices.service_command import (
     remove_installed,
     start_installed,
@@ -27,6 +21,12 @@ from aeorsync.cli.devices.service_command import (
 from aeorsync.cli.mount.running import run_mount
 from aeorsync.cli.printing import print_remark
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen
+from aeorsync.config.service_definitions import (
+    MountService,
+    find_managers,
+    install,
+    print_service_limits,
+)
 from aeorsync.config.target import profile_name, resolve_target, service_key
 from aeorsync.config.values import CommandError, Exit
 from aeorsync.device.service.mount_point import MountRequest, prepared

@@ -9,10 +9,10 @@ from functools import partial
 from msgspec.structs import replace
 
 from aeorsync.cli.commands import UsageError
-from aeorsync.cli.devices.service import MountService
 from aeorsync.cli.sync.records import release_in_record
 from aeorsync.cli.sync.release_withheld import release_withheld_in
 from aeorsync.config.folders import RemoteLocation, SyncFolder
+from aeorsync.config.service_definitions import MountService
 from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import TreePath

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.devices import folder_setup, logins, nesting
+from aeorsync.cli.devices import folder_setup
 from aeorsync.config import folders, settings_file
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
@@ -12,6 +12,7 @@ from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import parse
 from aeorsync.device.folder.ledger.registry import StatusRecord
+from aeorsync.device.setup import logins, nesting
 
 URL = "https://nas.example:6830"
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.devices import service
-from aeorsync.cli.devices.service import kind_of, sync_service
+from aeorsync.config import service_definitions as service
+from aeorsync.config.service_definitions import kind_of, sync_service
 from aeorsync.system.interface.services import ManagerKind
 from aeorsync.system.macos.services import Launchd
 from aeorsync.system.posix import desktop, service_commands

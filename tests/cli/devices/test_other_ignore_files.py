@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.devices.other_ignore_files import offer_ignore_rules
 from aeorsync.config.values import CommandError
 from aeorsync.device.folder.disk.root import SafeRoot
 from aeorsync.device.folder.scan.ignore import Ignore, PathFilter
+from aeorsync.device.setup.other_ignore_files import offer_ignore_rules
 
 
 @pytest.mark.parametrize(

@@ -10,14 +10,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from aeorsync.cli.devices import service, service_check, service_command
+from aeorsync.cli.devices import service_command
 from aeorsync.config import folders, settings_file
+from aeorsync.config import service_definitions as service
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import parse
 from aeorsync.device.folder.ledger.registry import StatusRecord
 from aeorsync.device.service.folder_status import ClientState, FolderStatus
+from aeorsync.device.setup import service_check
 from aeorsync.system.macos import services as macos_services
 from aeorsync.system.posix import service_commands
 from tests.support.nodes.processes import wait_until

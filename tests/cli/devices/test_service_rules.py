@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from aeorsync.cli.devices import service, service_check
-from aeorsync.cli.devices.service import kind_of, node_service, sync_service
+from aeorsync.config import service_definitions as service
 from aeorsync.config import service_environment
 from aeorsync.config.folders import RemoteLocation, SyncFolder
+from aeorsync.config.service_definitions import kind_of, node_service, sync_service
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core import internal_files
@@ -18,6 +18,7 @@ from aeorsync.core.paths import parse
 from aeorsync.device.folder.ledger import pause
 from aeorsync.device.folder.ledger.registry import DelayedPath, FolderState, StatusRecord
 from aeorsync.device.service.folder_status import ClientState, FolderStatus
+from aeorsync.device.setup import service_check
 from aeorsync.runtime.concurrency.pace import IDLE_POLL_S
 from aeorsync.system.interface.services import ManagerKind
 from aeorsync.system.linux.systemd import Systemd

@@ -6,13 +6,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from aeorsync.cli.commands import UsageError
-from aeorsync.cli.devices.nesting import folders_on
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.printing import print_notice
 from aeorsync.config.settings import TargetNode
 from aeorsync.core.paths import TreePath
 from aeorsync.device.folder.local_checks.linked_folders import find_linked_folder
 from aeorsync.device.folder.model.remote import RemoteScope
+from aeorsync.device.setup.nesting import folders_on
 from aeorsync.errors import DeniedError, NotFoundError
 from aeorsync.runtime import presence
 from aeorsync.runtime.command_lines import command_line

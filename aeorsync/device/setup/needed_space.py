@@ -20,7 +20,6 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final, NamedTuple
 
-from aeorsync.cli.devices.other_ignore_files import is_other_ignore_file
 from aeorsync.client.base import BaseClient
 from aeorsync.core.paths import ROOT, TreePath, is_inside
 from aeorsync.core.private.layout import SEALED_TYPE
@@ -28,6 +27,7 @@ from aeorsync.device.folder.disk.root import SafeRoot
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.device.folder.scan.scan import Scan
+from aeorsync.device.setup.other_ignore_files import is_other_ignore_file
 from aeorsync.errors import DeniedError, NotFoundError
 from aeorsync.runtime import presence
 from aeorsync.runtime.clock import SystemClock

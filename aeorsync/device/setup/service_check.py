@@ -10,10 +10,10 @@ import asyncio
 from contextlib import suppress
 from typing import Final
 
-from aeorsync.cli.devices.service import sync_service
 from aeorsync.cli.output.text import make_console
 from aeorsync.config import service_environment
 from aeorsync.config.folders import SyncFolder
+from aeorsync.config.service_definitions import sync_service
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.plurals import format_count

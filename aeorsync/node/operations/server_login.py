@@ -8,7 +8,6 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from aeorsync.cli.devices.joined_node import find_joined_node
 from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.requests import send_request
@@ -19,6 +18,7 @@ from aeorsync.core.addresses import is_loopback_url
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.fingerprints import fingerprint
+from aeorsync.node.operations.joined_node import find_joined_node
 from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.runtime import presence, state_files
 from aeorsync.runtime.clock import SystemClock

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
-from aeorsync.cli.devices.service import mount_services, node_service, sync_service
+from aeorsync.config.service_definitions import mount_services, node_service, sync_service
 from aeorsync.errors import StartupError
 from aeorsync.runtime.service_log import BoundedLog, log_file
 from aeorsync.system import services

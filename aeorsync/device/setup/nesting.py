@@ -17,7 +17,6 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from aeorsync.cli.commands import UsageError
-from aeorsync.cli.devices.logins import is_on_server, server_of
 from aeorsync.cli.printing import print_notice
 from aeorsync.config import folders, settings_file
 from aeorsync.config.folders import SyncFolder
@@ -33,6 +32,7 @@ from aeorsync.device.service.free_space import create_client, free_space
 from aeorsync.device.service.moved_paths import read_origin
 from aeorsync.device.service.selection import exclusion_pattern, select_subfolder
 from aeorsync.device.service.user_records import find_folder_record
+from aeorsync.device.setup.logins import is_on_server, server_of
 from aeorsync.errors import AeorError
 from aeorsync.runtime import clock, presence
 

@@ -9,7 +9,6 @@ from urllib.parse import urlsplit
 from msgspec.structs import replace
 
 from aeorsync.cli.commands import UsageError
-from aeorsync.cli.devices.redeemed_code import forget_code_of_other_key
 from aeorsync.cli.output.confirm import confirm_at_terminal
 from aeorsync.cli.people.requests import fetch_person
 from aeorsync.cli.printing import print_escaped_warning
@@ -24,6 +23,7 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.device.folder.ledger.registry import FolderRegistry
 from aeorsync.device.service.mounts import mount_states
 from aeorsync.device.service.user_records import user_registry
+from aeorsync.device.setup.redeemed_code import forget_code_of_other_key
 from aeorsync.errors import StartupError, UntrustedError
 from aeorsync.remote.address_cache import cluster_cache, cluster_fingerprint
 from aeorsync.runtime import clock

@@ -1,0 +1,1 @@
+"""Sets up the synced folders and logins of this computer. The commands print and prompt."""

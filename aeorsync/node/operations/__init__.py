@@ -1,0 +1,1 @@
+"""Operations on a node and its data folder. The commands print and prompt."""
