@@ -127,13 +127,14 @@ def _check_storage(caller: RequestOptions, node: TargetNode) -> tuple[list[objec
     if not listed:
         return [], []
     # Imported here: they load the sync client.
-    from aeorsync.cli.devices import shared_blocks  # noqa: PLC0415
+    from aeorsync.cli.devices.shared_blocks import render_storage  # noqa: PLC0415
     from aeorsync.device.setup.logins import is_on_server  # noqa: PLC0415
+    from aeorsync.device.setup.shared_blocks import measure_lending_folders  # noqa: PLC0415
 
     if caller.url or caller.profile:
         listed = [folder for folder in listed if is_on_server(folder, node)]
-    measured = shared_blocks.measure_lending_folders(listed)
-    lines = [line for storage in measured for line in shared_blocks.render_storage(storage)]
+    measured = measure_lending_folders(listed)
+    lines = [line for storage in measured for line in render_storage(storage)]
     return msgspec.to_builtins(measured), lines
 
 

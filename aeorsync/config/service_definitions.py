@@ -1,24 +1,22 @@
-"""Installs an aeorsync command as a background service that survives a reboot.
+"""Defines the background services, and finds the managers that have them.
 
-The first service manager that works is used; `system.interface.services` lists them.
+`system.interface.services` lists the managers.
 """
 
 import os
-from functools import cache
 from pathlib import Path
 from typing import Final
 
 import msgspec
 from blake3 import blake3
 
-from aeorsync.cli.printing import print_escaped_warning, print_text
 from aeorsync.config import service_environment
 from aeorsync.config.services import location_variables
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.runtime import durable, presence, state_files
 from aeorsync.runtime.state_files import StateFileError
-from aeorsync.system import services, user
+from aeorsync.system import services
 from aeorsync.system.interface.services import (
     ManagerKind,
     ServiceDefinition,
@@ -124,22 +122,13 @@ def _define(name: str, arguments: tuple[str, ...], codes: tuple[int, ...]) -> Se
     return ServiceDefinition(name, arguments, tuple(location_variables()), *directories, codes)
 
 
-def install(service: ServiceDefinition, *, start: bool = True) -> ServiceManager | None:
-    """Enable a service at boot and (re)start it now. Return its manager, or None if none works."""
-    managers = services.managers()
-    return next(
-        (one for one in managers if one.install(service, start=start, warn=print_escaped_warning)),
-        None,
-    )
-
-
 def find_managers(definition: ServiceDefinition) -> list[ServiceManager]:
     """Return the managers that have a service; two if the preferred one was once unavailable."""
     return [one for one in services.managers() if one.is_installed(definition)]
 
 
 def kind_of(manager: ServiceManager | None) -> ManagerKind:
-    """Return the kind of the manager that `install` returned."""
+    """Return the kind of the manager of a service, if it has one."""
     return ManagerKind.NO if manager is None else manager.kind
 
 
@@ -152,20 +141,3 @@ def update_restart_rules(service: ServiceDefinition) -> None:
 def describe_service_limits(manager: ServiceManager | None) -> str | None:
     """Describe when the installed services do not run. None if they always run, or never."""
     return None if manager is None else manager.describe_limits(sync_service())
-
-
-def print_service_limits(manager: ServiceManager | None) -> None:
-    """Print the `describe_service_limits` once, although a command may install two services."""
-    if limit := describe_service_limits(manager):
-        _print_once(limit)
-
-
-def warn_of_installation() -> None:
-    """Print a warning if this Python installation keeps settings where a service cannot look."""
-    if warning := user.installation_warning():
-        print_escaped_warning(warning)
-
-
-@cache
-def _print_once(text: str) -> None:
-    print_text(text, err=True)

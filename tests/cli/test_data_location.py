@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.devices.data_location import choose_data_folder, switch_data_link
+from aeorsync.cli.devices.data_location import choose_data_folder
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
+from aeorsync.node.operations.data_link import switch_data_link
 from tests.support.commands.machines import SYSTEMCTL, machine
 from tests.support.loopback.ports import REFUSING_URL
 

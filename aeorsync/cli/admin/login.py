@@ -199,7 +199,7 @@ def _store_login(
 ) -> None:
     """Check a login, store it as a profile, and print the result."""
     version = _verify_login(node)
-    from aeorsync.device.setup.logins import replace_login  # noqa: PLC0415  # loads much
+    from aeorsync.cli.devices.logins import replace_login  # noqa: PLC0415  # loads much
 
     file = replace_login(name, node, is_named=is_named, is_api_key=is_api_key)
     remove_setup_marker()
@@ -228,7 +228,7 @@ def _obtain_key(
 ) -> Iterator[TargetNode]:
     """Yield the server with the key from a code, from a person's password, or as given."""
     from aeorsync.cli.admin import trust  # noqa: PLC0415  # loads HTTP
-    from aeorsync.device.setup.redeemed_code import redeeming  # noqa: PLC0415
+    from aeorsync.cli.devices.redeeming import redeeming  # noqa: PLC0415
 
     if looks_like_code(secret):
         others = {"--cluster-ca": cluster_ca, "--fingerprint": fingerprint}

@@ -13,8 +13,6 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-import msgspec
-
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.config import values
@@ -27,6 +25,7 @@ from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import DEFAULT_PORT, expand_address, is_tls_downgrade
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.core.auth.fingerprints import fingerprint
+from aeorsync.device.setup.redeemed_code import RedeemedCode
 from aeorsync.errors import (
     AeorError,
     BadRequestError,
@@ -150,15 +149,6 @@ def _confirm_fingerprint(address: str, found: str, before: str | None) -> None:
             f"node.\n{question}"
         )
     confirm(question, assume_yes=False)
-
-
-class RedeemedCode(msgspec.Struct, frozen=True):
-    """The login received in exchange for an invitation code."""
-
-    node: TargetNode  # the node, with the new key and the CA to trust
-    # The fingerprint of the trusted CA. None for the system's CAs, and without HTTPS.
-    fingerprint: str | None
-    grant: InvitationGrant
 
 
 class NodeCodeError(CommandError):

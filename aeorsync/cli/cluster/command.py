@@ -214,7 +214,7 @@ def leave(
     """
     # Imported here: they load the storage, which help and usage errors do not need.
     from aeorsync.cli.cluster.retirement import offer_to_remove_service  # noqa: PLC0415
-    from aeorsync.node.operations.server_login import is_server_named, own_server  # noqa: PLC0415
+    from aeorsync.cli.devices.own_server import is_server_named, own_server  # noqa: PLC0415
 
     node = own_server(caller)
     if stay:

@@ -18,11 +18,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from aeorsync.cli.admin.trust import UNENCRYPTED_WARNING, RedeemedCode
+from aeorsync.cli.admin.trust import UNENCRYPTED_WARNING
 from aeorsync.cli.cluster.overview import format_speed
 from aeorsync.cli.commands import UsageError
-from aeorsync.cli.devices.data_location import choose_data_folder, other_data_folder
+from aeorsync.cli.devices.data_location import choose_data_folder
 from aeorsync.cli.devices.local_node import running_node
+from aeorsync.cli.devices.redeeming import redeeming
 from aeorsync.cli.output.text import make_console, print_json, printable_text
 from aeorsync.cli.printing import print_notice, print_text, print_warning
 from aeorsync.cli.suggested_commands import node_command
@@ -34,8 +35,9 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.plurals import format_size
-from aeorsync.device.setup.redeemed_code import is_redeemed, redeeming
+from aeorsync.device.setup.redeemed_code import RedeemedCode, load_redeemed_code
 from aeorsync.errors import StartupError, UnauthorizedError
+from aeorsync.node.operations.data_link import other_data_folder
 from aeorsync.node.operations.joined_node import find_joined_node
 from aeorsync.node.operations.server_login import sign_in_on_server
 from aeorsync.node.server.open_data import join_before_first_start
@@ -71,7 +73,8 @@ class ServerRequest:
 def accept_server(address: str, code: InvitationCode, request: ServerRequest) -> None:
     """Join the cluster that issued a code, and run this computer's node from now on."""
     folder = DataFolder(app_directory("XDG_DATA_HOME"))
-    _check_computer(folder, request, is_repeated=is_redeemed(address, code))
+    is_repeated = load_redeemed_code(address, code) is not None
+    _check_computer(folder, request, is_repeated=is_repeated)
     with redeeming(address, code, is_node=True) as redeemed:
         if not redeemed.node.url.startswith("https:"):
             print_warning(UNENCRYPTED_WARNING.format(redeemed.node.url))

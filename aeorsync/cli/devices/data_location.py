@@ -1,24 +1,23 @@
-"""Puts the data of the user's own node on another disk.
+"""Asks where a new node keeps its data (`operations.data_link`)."""
 
-The default data folder becomes a link, so services still find the data.
-"""
-
-import os
 from pathlib import Path
 from typing import Final
 
 import typer
 
-from aeorsync.cli.commands import UsageError
 from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
-from aeorsync.config.values import CommandError, RawValue
+from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory, data_variable
 from aeorsync.core.plurals import format_size
+from aeorsync.node.operations.data_link import (
+    other_data_folder,
+    reject_whole_disk,
+    switch_data_link,
+)
 from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.runtime import durable, presence
-from aeorsync.system import user, volumes
+from aeorsync.system import volumes
 
 _USABLE_FRACTION: Final = 0.9
 """The part of a disk's free space that the data of a new server may take."""
@@ -69,29 +68,3 @@ def _require_space(folder: Path, needed_bytes: int, *, may_ask: bool) -> None:
     if not (may_ask and ask_yes_no(f"{text}. Use it anyway?")):
         advice = "Repeat the command, and name a folder on a larger disk with -D"
         raise CommandError(f"{text}; nothing was set up. {advice}", Exit.DATA_UNUSABLE)
-
-
-def reject_whole_disk(target: Path) -> None:
-    """Refuse a mount point as a data folder."""
-    if os.path.ismount(target):  # without its disk, it would pass for a new, empty node
-        text = f"{target} is a whole disk; name a folder on it, such as {target / 'aeorsync'}"
-        raise UsageError(text)
-
-
-def other_data_folder(text: str | None) -> Path | None:
-    """Return the folder that a user has named, unless the default location leads there."""
-    if not text:
-        return None
-    folder = parse_local(RawValue(text, "the data folder"))
-    return None if folder.resolve() == app_directory("XDG_DATA_HOME").resolve() else folder
-
-
-def switch_data_link(target: Path) -> None:
-    """Make the default data folder, which must be a link, empty or missing, lead to another."""
-    link = app_directory("XDG_DATA_HOME")
-    try:
-        user.redirect_directory(link, target)
-        durable.sync_folder(link.parent)
-    except OSError as error:
-        text = f"{link} cannot be made a link to {target}: {error.strerror}"
-        raise CommandError(text, Exit.DATA_UNUSABLE) from error

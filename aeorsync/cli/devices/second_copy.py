@@ -4,13 +4,12 @@ import sys
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import make_console
 from aeorsync.cli.printing import print_notice
-from aeorsync.config.requests import send_request
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import ROOT, TreePath
@@ -18,35 +17,19 @@ from aeorsync.core.plurals import format_size
 from aeorsync.device.setup import needed_space
 from aeorsync.device.setup.needed_space import SizedFile, total_size, without_cloned
 from aeorsync.device.setup.nesting import folders_on
+from aeorsync.device.setup.node_disk import NodeDisk, find_node_disk
 from aeorsync.errors import AeorError
 from aeorsync.runtime.command_lines import command_line
-from aeorsync.runtime.disk_reserve import disk_reserve
-from aeorsync.system import volumes
 
 if TYPE_CHECKING:
-    from aeorsync.remote.admin import JsonOf
-    from aeorsync.wire.stats import StatsReply
+    pass
 
 _GUIDE_PAGE: Final = "docs/guide/existing-files.md"
-_SAME_DISK_TOLERANCE: Final = 64 << 20
-"""How much the free space of one disk may change between the node's reading and ours."""
-
-
-class _NodeDisk(NamedTuple):
-    """The disk of the node's data folder. Sizes are in bytes."""
-
-    total: int
-    free: int
-    has_folder: bool
-
-    def holds(self, size: int) -> bool:
-        """Whether so many bytes fit, and leave the node room to work."""
-        return size <= max(0, self.free - disk_reserve(self.total))
 
 
 def check_space(target: ServerPath, local: Path, *, can_clone: bool, may_ask: bool) -> None:
     """Raise `CommandError` if a new folder cannot fit, or the user declines. Changes nothing."""
-    disk = _find_node_disk(target.node, local, can_clone=can_clone)
+    disk = find_node_disk(target.node, local, can_clone=can_clone)
     if disk is None:
         return
     try:
@@ -87,24 +70,8 @@ def _advise(target: ServerPath) -> str:
     )
 
 
-def _find_node_disk(node: TargetNode, local: Path, *, can_clone: bool) -> _NodeDisk | None:
-    """Return the disk that stores the node's chunks; None if its free space is unknown."""
-    here = volumes.space(next(path for path in (local, *local.parents) if path.exists()))
-    if can_clone:
-        return _NodeDisk(here.total, here.free, has_folder=True)
-    try:
-        stats: JsonOf[StatsReply] = send_request(node, "GET", "/system/stats")
-    except CommandError:  # only an administrator may ask
-        return None
-    total, free = stats["sizes"]["disk_total"], stats["sizes"]["disk_free"]
-    if not total or stats["identity"]["store"] == "shared":
-        return None
-    is_same = total == here.total and abs(free - here.free) <= _SAME_DISK_TOLERANCE
-    return _NodeDisk(total, free, has_folder=is_same)
-
-
 def _list_transfers(
-    target: ServerPath, local: Path, disk: _NodeDisk, *, can_clone: bool
+    target: ServerPath, local: Path, disk: NodeDisk, *, can_clone: bool
 ) -> tuple[list[SizedFile], int]:
     """Return the uploads that need space on the node's disk, and the size of such downloads."""
     remote = _list_server_files(target.node, target.path)

@@ -7,20 +7,17 @@ able to clone from the folder   lent to it, after a notice if that raises its fo
 unable to, or the user says no  stored twice, after a notice why, if they fit (`second_copy`)
 """
 
-import socket
 import sys
-from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
-from urllib.parse import urlsplit
 
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.printing import print_notice
 from aeorsync.client import AsyncClient
 from aeorsync.config.values import CommandError
-from aeorsync.core.addresses import is_loopback_url
 from aeorsync.device.folder.lending.probe import Probe, probe
+from aeorsync.device.setup.node_disk import is_own_address
 from aeorsync.errors import DeniedError
 from aeorsync.runtime.machine import machine_name
 
@@ -45,7 +42,7 @@ def plan_storage(
     target: ServerPath, local: Path, *, is_new: bool, may_ask: bool
 ) -> StoragePlan | None:
     """Return None if the node is elsewhere. Raise `CommandError` if a new folder cannot fit."""
-    found = _probe(target, local) if _is_own_address(target.node.request_url) else None
+    found = _probe(target, local) if is_own_address(target.node.request_url) else None
     if found is None:
         return None
     plan = StoragePlan(found.reason)
@@ -64,21 +61,6 @@ def plan_storage(
 
         check_space(target, local, can_clone=plan.lends, may_ask=may_ask)
     return plan
-
-
-def _is_own_address(url: str) -> bool:
-    """Whether a URL names an address of this machine. The node is not asked."""
-    if is_loopback_url(url):
-        return True
-    try:
-        addresses = socket.getaddrinfo(urlsplit(url).hostname, 0, type=socket.SOCK_STREAM)
-    except OSError, UnicodeError:
-        return False
-    for family, kind, _, _, address in addresses:
-        with suppress(OSError), socket.socket(family, kind) as unused:
-            unused.bind(address)  # fails for another machine's address
-            return True
-    return False
 
 
 def _probe(target: ServerPath, local: Path) -> Probe | None:

@@ -10,6 +10,7 @@ from typing import Annotated, Any, Final
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, UsageError, argument
+from aeorsync.cli.devices.service import install, print_service_limits
 from aeorsync.cli.node_requests import JsonOption
 from aeorsync.cli.output.text import make_console, print_json, print_lines
 from aeorsync.cli.printing import print_text
@@ -17,10 +18,8 @@ from aeorsync.config import folders
 from aeorsync.config.service_definitions import (
     MountService,
     find_managers,
-    install,
     mount_services,
     node_service,
-    print_service_limits,
     sync_service,
 )
 from aeorsync.config.settings import Exit
@@ -207,8 +206,9 @@ def _parse_name(text: str) -> Service:
 def _install_node() -> None:
     """Install the service for a node that has joined a cluster. Others are set up by invite."""
     from aeorsync.cli.devices import local_node  # noqa: PLC0415  # loads HTTP
+    from aeorsync.node.operations.own_node import find_own_joined_node  # noqa: PLC0415
 
-    joined = local_node.find_own_joined_node()
+    joined = find_own_joined_node()
     if joined is None:
         text = "the node service is not installed. aeorsync invite installs it"
         raise CommandError(text, Exit.NOT_FOUND)

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from urllib.parse import quote
 
 from aeorsync.cli.commands import UsageError
-from aeorsync.cli.devices.folder_setup import save_service_environment
+from aeorsync.cli.devices.service import install, print_service_limits
 from aeorsync.cli.devices.service_command import (
     remove_installed,
     start_installed,
@@ -21,15 +21,11 @@ from aeorsync.cli.devices.service_command import (
 from aeorsync.cli.mount.running import run_mount
 from aeorsync.cli.printing import print_remark
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen
-from aeorsync.config.service_definitions import (
-    MountService,
-    find_managers,
-    install,
-    print_service_limits,
-)
+from aeorsync.config.service_definitions import MountService, find_managers
 from aeorsync.config.target import profile_name, resolve_target, service_key
 from aeorsync.config.values import CommandError, Exit
 from aeorsync.device.service.mount_point import MountRequest, prepared
+from aeorsync.device.setup.environment import save_service_environment
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 

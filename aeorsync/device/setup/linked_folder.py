@@ -1,14 +1,11 @@
 """Lets a folder that is added take the place of a synced symlink to it."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from aeorsync.cli.commands import UsageError
-from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.printing import print_notice
 from aeorsync.config.settings import TargetNode
+from aeorsync.config.values import CommandError, Exit
 from aeorsync.core.paths import TreePath
 from aeorsync.device.folder.local_checks.linked_folders import find_linked_folder
 from aeorsync.device.folder.model.remote import RemoteScope
@@ -22,41 +19,42 @@ if TYPE_CHECKING:
     from aeorsync.client.model import Entry
 
 
-@contextmanager
-def replacing_link(local: Path, node: TargetNode, path: TreePath) -> Iterator[None]:
-    """Delete a synced symlink to ``local`` that occupies ``path``, where ``local`` is to sync.
+def find_replaced_link(local: Path, node: TargetNode, path: TreePath) -> Path | None:
+    """Return the synced symlink to ``local`` that occupies ``path``, where ``local`` is to sync.
 
-    The link is deleted on the server before the block. It is deleted on this computer only if the
-    block succeeds.
-
-    Raises:
-        CommandError: Another symlink has that path, or ``local`` may lead through the link.
+    Raises `CommandError` if ``local`` may lead through that link.
     """
     link = _find_local_link(local, node, path)
     if link is not None and presence.is_symlink(local):
-        raise UsageError(
+        raise CommandError(
             f"{local} is a symlink, and the folder would replace the link {link}; nothing was "
-            f"sent. Add the folder itself: {command_line('add', local.resolve(), path)}"
+            f"sent. Add the folder itself: {command_line('add', local.resolve(), path)}",
+            Exit.USAGE,
         )
+    return link
 
-    async def remove_on_server(client: AsyncClient) -> None:
-        entry = await _find_server_link(client, path)
-        if entry is None:
-            return
-        if link is None or Path(entry.target or "") != link.readlink():
-            raise UsageError(
-                f"{path} is a symlink on the server; nothing was sent. Delete that link, or "
-                f"choose another path: {command_line('add', local, 'PATH')}"
-            )
-        await client.delete(path, if_match=entry.etag)
 
-    run_with_client(node, remove_on_server)
-    yield
-    if link is not None:
-        with suppress(OSError):  # a running client also deletes it
-            if presence.is_symlink(link):
-                link.unlink()
-        print_notice(f"{local} takes the place of the link {link}.")
+async def remove_server_link(
+    client: AsyncClient, path: TreePath, local: Path, link: Path | None
+) -> None:
+    """Delete the server's copy of ``link``. Raise `CommandError` if another link has its path."""
+    entry = await _find_server_link(client, path)
+    if entry is None:
+        return
+    if link is None or Path(entry.target or "") != link.readlink():  # noqa: ASYNC240  # no other task runs
+        raise CommandError(
+            f"{path} is a symlink on the server; nothing was sent. Delete that link, or "
+            f"choose another path: {command_line('add', local, 'PATH')}",
+            Exit.USAGE,
+        )
+    await client.delete(path, if_match=entry.etag)
+
+
+def remove_local_link(link: Path) -> None:
+    """Delete a replaced link on this computer, once the server has the folder."""
+    with suppress(OSError):  # a running client also deletes it
+        if presence.is_symlink(link):
+            link.unlink()
 
 
 async def _find_server_link(client: AsyncClient, path: TreePath) -> Entry | None:

@@ -8,25 +8,22 @@ alone, because they are deliberate copies.
 
 import asyncio
 import os
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from itertools import permutations
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from aeorsync.cli.commands import UsageError
-from aeorsync.cli.printing import print_notice
 from aeorsync.config import folders, settings_file
 from aeorsync.config.folders import SyncFolder
-from aeorsync.config.requests import to_command_error
 from aeorsync.config.settings import TargetNode
+from aeorsync.config.values import CommandError, Exit
 from aeorsync.core.paths import TreePath, is_inside
-from aeorsync.core.plurals import format_count, format_size
 from aeorsync.core.reconcile import Direction
 from aeorsync.device.folder.disk.identity import is_same_folder_at_new_path
-from aeorsync.device.folder.download.free_space import KeptFile
+from aeorsync.device.folder.download.free_space import FreedSpace
 from aeorsync.device.folder.model.remote import RemoteScope
 from aeorsync.device.service.free_space import create_client, free_space
 from aeorsync.device.service.moved_paths import read_origin
@@ -37,7 +34,6 @@ from aeorsync.errors import AeorError
 from aeorsync.runtime import clock, presence
 
 _RELOAD_WAIT_S: Final = 15
-_MAX_SHOWN: Final = 10
 
 
 class Subfolder(NamedTuple):
@@ -69,33 +65,10 @@ class Subfolder(NamedTuple):
 
         wait_for_client(is_applied)
 
-    def free_space(self) -> list[str]:
-        """Remove its files that the server has, once it is deselected; return the paths kept."""
+    def free_space(self) -> FreedSpace:
+        """Remove its files that the server has, once it is deselected."""
         only_this = replace(self.outer, exclude=(exclusion_pattern(self.relative),))
-        try:
-            freed = asyncio.run(free_space(only_this))
-        except AeorError as error:
-            print_notice(f"To free the space of {self.local}, run aeorsync remove for it later.")
-            raise to_command_error(server_of(self.outer), error) from error
-        if freed.files:
-            print_notice(
-                f"Removed {format_count(freed.files, 'file')} ({format_size(freed.size)}) from "
-                f"{self.local}. Nothing was deleted on the server."
-            )
-        if freed.kept:
-            print_notice(
-                f"Kept there, and no longer synced: {format_count(len(freed.kept), 'path')}"
-            )
-        print_kept_files(freed.kept)
-        return [one.path for one in freed.kept]
-
-
-def print_kept_files(kept: Sequence[KeptFile]) -> None:
-    """Print the first few paths, each with the reason why the server's copy cannot replace it."""
-    for one in kept[:_MAX_SHOWN]:
-        print_notice(f"  {one.path}: {one.why}")
-    if len(kept) > _MAX_SHOWN:
-        print_notice(f"  and {len(kept) - _MAX_SHOWN:,} more")
+        return asyncio.run(free_space(only_this))
 
 
 def wait_for_client(is_done: Callable[[], bool]) -> None:
@@ -118,16 +91,16 @@ def find_listed(local: Path) -> SyncFolder | None:
 
 
 def relist_if_renamed(local: Path) -> SyncFolder | None:
-    """If a path is the new name of a listed folder, list that folder by it and return it."""
+    """If a path is the new name of a listed folder, list it by that name. Return the old entry."""
     for folder in configured_folders():
         ledger = find_folder_record(folder).ledger
         is_missing = presence.exists(ledger) and not os.path.lexists(folder.local)
         if is_missing and is_same_folder_at_new_path(ledger, folder.local, local):
             folders.require_no_overlap(folders.find_config_file(), local)
             settings_file.update(None, folder.local, local=str(local))
-            print_notice(f"{folder.local} was renamed to {local}; syncing continues there.")
             _wait_until_unwatched(folder)
-    return find_listed(local)
+            return folder
+    return None
 
 
 def _wait_until_unwatched(folder: SyncFolder) -> None:
@@ -145,7 +118,7 @@ def require_listed(local: Path) -> SyncFolder:
     if folder := find_listed(local):
         return folder
     text = f"{local} is in no folder that was added here; see aeorsync sync status"
-    raise UsageError(text)
+    raise CommandError(text, Exit.USAGE)
 
 
 def folders_on(node: TargetNode) -> list[SyncFolder]:
@@ -207,24 +180,3 @@ def find_nested(folder: SyncFolder) -> Iterator[tuple[SyncFolder, Subfolder]]:
         is_separable = outer.direction is Direction.BOTH and not (inner.home and outer.home)
         if relative and is_separable and folder.local in {inner.local, outer.local}:
             yield inner, Subfolder(require_listed(outer.local), relative)
-
-
-@contextmanager
-def separating(folder: SyncFolder) -> Iterator[set[Path]]:
-    """Deselect what a folder has in common with others, and free that space after the block.
-
-    Yields the local paths of the outer folders. The block must sync them as well as ``folder``,
-    because a deselection follows a rename only once a pass has seen the directory.
-    """
-    nested = list(find_nested(folder))
-    for _, subfolder in nested:
-        subfolder.select(is_synced=False)
-    copies = [
-        (inner, subfolder) for inner, subfolder in nested if presence.exists(subfolder.local)
-    ]
-    for inner, subfolder in copies:
-        if any(presence.glob(subfolder.local, "*")):
-            print_notice(f"{inner.local} takes the place of {subfolder.local}.")
-    yield {subfolder.outer.local for _, subfolder in nested} - {folder.local}
-    for _, subfolder in copies:
-        subfolder.free_space()

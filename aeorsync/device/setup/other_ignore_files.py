@@ -1,4 +1,4 @@
-"""Offers to take over the ignore files of other sync tools, before a folder's first upload.
+"""Takes over the ignore files of other sync tools, before a folder's first upload.
 
     tool        file                  how it differs from gitignore syntax
     ----        ----                  ------------------------------------
@@ -15,14 +15,10 @@ The other tool's file is never changed.
 
 import os
 import re
-import sys
 from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.printing import print_escaped_warning
-from aeorsync.config.values import CommandError
 from aeorsync.core.temporary_names import find_other_tool_data
 from aeorsync.core.text import decode_text
 from aeorsync.device.folder.scan import patterns
@@ -46,52 +42,68 @@ def is_other_ignore_file(path: str) -> bool:
     return any(f"/{path}".endswith(f"/{name}") for name in _UNTRANSLATABLE)
 
 
-def offer_ignore_rules(folder: Path, *, assume_yes: bool) -> None:
-    """Ask about each ignore file in a folder that has not been taken over yet."""
+class OtherIgnoreFile:
+    """The ignore file of another tool.
+
+    Attributes:
+        source: Its path.
+        target: Our own ignore file in the same directory.
+        untranslatable: The lines that `translate` has left out, each with its file.
+    """
+
+    def __init__(self, directory: Path, name: str) -> None:
+        self.source = directory / name
+        self.target = directory / IGNORE_FILE_NAME
+        self.untranslatable: list[tuple[Path, str]] = []
+        self._name = name  # a key of `_UNTRANSLATABLE`
+        self._heading = f"# From {name}"
+
+    def translate(self) -> list[str]:
+        """Return the rules in gitignore syntax; none if they were taken over before."""
+        if self._heading in self._own_rules():
+            return []
+        rules = list(self._read_rules(self.source, set()))
+        if self._name == ".stignore":
+            rules.reverse()  # in Syncthing the first match decides, and here the last
+            rules = _include_parents(rules)
+        return rules
+
+    def take_over(self, rules: list[str]) -> None:
+        """Write the translated rules into our ignore file."""
+        text = "\n".join([self._heading, *rules, self._own_rules()])
+        write_atomically(self.target, text.encode(), mode=0o644)
+
+    def _own_rules(self) -> str:
+        return decode_text(self.target.read_bytes()) if presence.exists(self.target) else ""
+
+    def _read_rules(self, source: Path, visited: set[Path]) -> Iterator[str]:
+        if not source.resolve().is_relative_to(self.target.parent.resolve()):
+            # Its lines would be uploaded as rules, whatever the file is.
+            raise BadRequestError(f"{source} leads out of the folder")
+        visited.add(source.resolve())
+        is_syncthing = self._name == ".stignore"
+        comment_start = "//" if is_syncthing else "#"
+        for line in map(str.strip, decode_text(source.read_bytes()).splitlines()):
+            if is_syncthing and line.startswith("#include "):
+                included = source.parent / line.removeprefix("#include ").lstrip(" /")
+                if included.resolve() not in visited:
+                    yield from self._read_rules(included, visited)
+            elif line and not line.startswith(comment_start):
+                rules = _translate(line, self._name)
+                has_other_meaning = re.search(_UNTRANSLATABLE[self._name], line)
+                if has_other_meaning or not all(map(patterns.to_rule, rules)):
+                    self.untranslatable.append((source, line))
+                else:
+                    yield from rules
+
+
+def find_other_ignore_files(folder: Path) -> Iterator[OtherIgnoreFile]:
+    """Yield the ignore files of other tools at any depth of a folder."""
     for directory, subdirectories, _ in os.walk(folder):
         subdirectories[:] = [name for name in subdirectories if not find_other_tool_data(name)]
         for name in _UNTRANSLATABLE:
-            source = Path(directory, name)
-            try:
-                if os.path.isfile(source):  # noqa: PTH113  # the scan reports closed directories
-                    _offer(source, name, Path(directory, IGNORE_FILE_NAME), assume_yes=assume_yes)
-            except (OSError, BadRequestError) as error:
-                raise CommandError(
-                    f"the rules of {source} cannot be taken over: {error}. Nothing was uploaded. "
-                    "Correct or rename that file, then add the folder again"
-                ) from error
-
-
-def _offer(source: Path, name: str, target: Path, *, assume_yes: bool) -> None:
-    """Offer to copy the rules of ``source`` into our ignore file ``target``.
-
-    ``name`` is the key of the other tool's file in `_UNTRANSLATABLE`.
-    """
-    heading = f"# From {name}"
-    own_rules = decode_text(target.read_bytes()) if presence.exists(target) else ""
-    if heading in own_rules:  # the rules were taken over before
-        return
-    rules = list(_read_rules(source, name, target.parent, set()))
-    if not rules:
-        return
-    if name == ".stignore":
-        rules.reverse()  # in Syncthing the first match decides, and here the last
-        rules = _include_parents(rules)
-    print_escaped_warning(f"{source} excludes files from another sync tool.")
-    if any(rule.startswith("!") for rule in rules):
-        print_escaped_warning(
-            "Here, a line like !*.jpg also uploads the names of directories without such files. "
-            "A line like !NAME includes nothing inside an excluded directory; use !/PATH/NAME."
-        )
-    if not (assume_yes or sys.stdin.isatty()):
-        print_escaped_warning(
-            "There is no terminal to ask, so these files are uploaded. --yes excludes them."
-        )
-    elif assume_yes or ask_yes_no("Exclude them here too?", default=True):
-        write_atomically(target, "\n".join([heading, *rules, own_rules]).encode(), mode=0o644)
-        print_escaped_warning(
-            f"The rules are now in {target}, for everyone who syncs this folder."
-        )
+            if os.path.isfile(Path(directory, name)):  # noqa: PTH113  # the scan reports closed directories
+                yield OtherIgnoreFile(Path(directory), name)
 
 
 def _include_parents(rules: list[str]) -> list[str]:
@@ -117,29 +129,6 @@ def _parent_rules(rule: str) -> list[str]:
         # The last parent is ".". The one before it is "!" if the rule begins with "!/".
         return [f"{parent}/" for parent in path.parents[:-1] if str(parent) != "!"]
     return []
-
-
-def _read_rules(source: Path, name: str, top: Path, visited: set[Path]) -> Iterator[str]:
-    """Yield the rules of a file in gitignore syntax, and name the lines that are left out."""
-    if not source.resolve().is_relative_to(top.resolve()):
-        # Its lines would be uploaded as rules, whatever the file is.
-        raise BadRequestError(f"{source} leads out of the folder")
-    visited.add(source.resolve())
-    is_syncthing = name == ".stignore"
-    comment_start = "//" if is_syncthing else "#"
-    for line in map(str.strip, decode_text(source.read_bytes()).splitlines()):
-        if is_syncthing and line.startswith("#include "):
-            included = source.parent / line.removeprefix("#include ").lstrip(" /")
-            if included.resolve() not in visited:
-                yield from _read_rules(included, name, top, visited)
-        elif line and not line.startswith(comment_start):
-            rules = _translate(line, name)
-            if re.search(_UNTRANSLATABLE[name], line) or not all(map(patterns.to_rule, rules)):
-                print_escaped_warning(
-                    f"{source}: this line cannot be translated, and has no effect: {line}"
-                )
-            else:
-                yield from rules
 
 
 def _translate(line: str, name: str) -> list[str]:

@@ -1,16 +1,17 @@
-"""Checks that a folder can be set up before anything irreversible happens, like using a code."""
+"""Checks a folder before anything irreversible happens, like using a code."""
 
 import os
 from contextlib import ExitStack, suppress
 from itertools import takewhile
 from pathlib import Path
 
-from aeorsync.cli.commands import UsageError
 from aeorsync.config import folders
 from aeorsync.config.profiles import Profiles
+from aeorsync.config.values import CommandError, Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.device.folder.disk.temp_names import PREFIX
-from aeorsync.runtime import randomness
+from aeorsync.device.folder.scan.program_files import is_system_file
+from aeorsync.runtime import presence, randomness
 from aeorsync.system import files
 
 
@@ -31,7 +32,7 @@ def require_writable_directory(directory: Path, advice: str) -> None:
             files.remove(probe)
     except OSError as error:
         text = f"cannot write to {directory}: {error.strerror}. {advice}"
-        raise UsageError(text) from error
+        raise CommandError(text, Exit.USAGE) from error
 
 
 def require_writable_settings(advice: str) -> None:
@@ -40,6 +41,17 @@ def require_writable_settings(advice: str) -> None:
     directories = [file.resolve().parent for file in settings if file is not None]
     for directory in dict.fromkeys((*directories, app_directory("XDG_STATE_HOME"))):
         require_writable_directory(directory, advice)
+
+
+def has_user_files(local: Path) -> bool:
+    """Whether a folder has more than what an operating system puts into an empty one."""
+
+    def is_from_system(entry: Path) -> bool:
+        if entry.name == "lost+found" and presence.is_dir(entry):
+            return not any(presence.glob(entry, "*"))
+        return is_system_file(entry.name) and presence.is_file(entry)
+
+    return not all(map(is_from_system, presence.glob(local, "*")))
 
 
 def _remove_if_empty(directory: Path) -> None:

@@ -5,18 +5,14 @@ network error. A command that is given the same address and code uses that respo
 ask the server again. The response expires after a day, or when a login with another key is stored.
 """
 
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 import msgspec
-import typer
 
-from aeorsync.cli.admin.trust import NodeCodeError, RedeemedCode, redeem_code
 from aeorsync.config.profiles import Profiles
-from aeorsync.config.settings import Exit, TargetNode
-from aeorsync.config.values import CommandError
+from aeorsync.config.settings import TargetNode
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.runtime import durable, state_files
 from aeorsync.runtime.clock import SystemClock
@@ -26,6 +22,15 @@ from aeorsync.wire.invitations import InvitationGrant
 
 _FILE_NAME: Final = "redeemed-code"
 _LIFETIME_MS: Final = 24 * 3600 * 1000
+
+
+class RedeemedCode(msgspec.Struct, frozen=True):
+    """The login received in exchange for an invitation code."""
+
+    node: TargetNode  # the node, with the new key and the CA to trust
+    # The fingerprint of the trusted CA. None for the system's CAs, and without HTTPS.
+    fingerprint: str | None
+    grant: InvitationGrant
 
 
 class _StoredResponse(msgspec.Struct, frozen=True):
@@ -38,37 +43,6 @@ class _StoredResponse(msgspec.Struct, frozen=True):
     fingerprint: str | None
     grant: InvitationGrant
     expires_at: int
-
-
-@contextmanager
-def redeeming(
-    address: str, code: InvitationCode, *, is_node: bool = False
-) -> Iterator[RedeemedCode]:
-    """Redeem a code, and keep the result for the next attempt if the block is interrupted.
-
-    With ``is_node``, the code must be for a node, and the result is kept after any error.
-
-    Raises:
-        NodeCodeError: The code is for a node, and remains usable.
-    """
-    redeemed = _load(address, code)
-    if redeemed is None:
-        redeemed = redeem_code(address, code, is_node=is_node)
-        _store(address, code, redeemed)
-    elif redeemed.grant.key_id is None and not is_node:
-        raise NodeCodeError
-    try:
-        yield redeemed
-    except Exception as error:
-        if not (is_node or _is_worth_repeating(error)):
-            forget_redeemed_code()
-        raise
-    forget_redeemed_code()
-
-
-def is_redeemed(address: str, code: InvitationCode) -> bool:
-    """Whether an unfinished command has redeemed this code."""
-    return _load(address, code) is not None
 
 
 def forget_redeemed_code() -> None:
@@ -85,19 +59,13 @@ def forget_code_of_other_key(key: str | None) -> None:
         forget_redeemed_code()
 
 
-def _is_worth_repeating(error: Exception) -> bool:
-    """Whether an error stands for Ctrl-C, or for a server that could not be reached."""
-    if isinstance(error, CommandError):
-        return error.exit_code in {Exit.INTERRUPTED, Exit.NODE_UNREACHABLE}
-    return isinstance(error, typer.Abort)
-
-
 def _file() -> Path | None:
     logins = Profiles.for_current_user().file
     return None if logins is None else logins.with_name(_FILE_NAME)
 
 
-def _store(address: str, code: InvitationCode, redeemed: RedeemedCode) -> None:
+def store_redeemed_code(address: str, code: InvitationCode, redeemed: RedeemedCode) -> None:
+    """Store the result of a code, if the disk allows it."""
     node = redeemed.node
     ca_file = None if node.cluster_ca is None else str(node.cluster_ca)
     expires_at = SystemClock().now_ms() + _LIFETIME_MS
@@ -130,7 +98,8 @@ def _read_unexpired() -> _StoredResponse | None:
     return stored
 
 
-def _load(address: str, code: InvitationCode) -> RedeemedCode | None:
+def load_redeemed_code(address: str, code: InvitationCode) -> RedeemedCode | None:
+    """Return the stored result of this code, if an unfinished command has redeemed it."""
     stored = _read_unexpired()
     if stored is None or (stored.address, stored.code) != (address, code):
         return None

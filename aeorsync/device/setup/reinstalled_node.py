@@ -5,12 +5,9 @@ must agree before the folder's records are dropped and its files are merged with
 """
 
 import asyncio
-import sys
 from contextlib import suppress
-from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.requests import send_request
 from aeorsync.config.settings import Exit, TargetNode
@@ -20,7 +17,6 @@ from aeorsync.device.folder.ledger.registry import FolderRecord, StatusRecord
 from aeorsync.device.service.overlaps import remove_sync_marker
 from aeorsync.device.service.user_records import user_registry
 from aeorsync.errors import BusyError
-from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
@@ -38,20 +34,6 @@ def is_reinstalled(folder: SyncFolder, node: TargetNode, cluster: str | None) ->
     # A cluster that has merged with another one has a new name.
     config: JsonOf[ConfigReply] = send_request(node, "GET", "/blobs/config")
     return known.isdisjoint(config["formerly"])
-
-
-def confirm_merge_with_new_node(local: Path, node: TargetNode) -> None:
-    """Ask at the terminal whether the new cluster may get the folder; raise unless it may."""
-    text = escape_unprintable(
-        f"{node.url} is not the node that {local} was synced with; it may have been reinstalled."
-        " Whoever invited you could read and change everything in the folder."
-    )
-    if not (sys.stdin.isatty() and ask_yes_no(f"{text} Merge it with the new node's folder?")):
-        raise CommandError(
-            f"{text} Nothing was changed, and the code is used up. To merge the folder with the"
-            " new node's, ask for a new code and run this command again with --yes",
-            Exit.FOLDER_GONE,
-        )
 
 
 def forget_old_cluster(folder: SyncFolder) -> None:

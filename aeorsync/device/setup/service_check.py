@@ -7,22 +7,22 @@ pass, and the transfers of large files that this pass has left running.
 """
 
 import asyncio
+from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
-from aeorsync.cli.output.text import make_console
 from aeorsync.config import service_environment
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.service_definitions import sync_service
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
-from aeorsync.core.plurals import format_count
 from aeorsync.core.text import on_one_line
 from aeorsync.device.folder.ledger import pause
 from aeorsync.device.folder.ledger.registry import FolderState, StatusRecord
 from aeorsync.device.folder.model.events import DelayReason
 from aeorsync.device.service.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.device.service.user_records import find_folder_record
+from aeorsync.device.setup.first_sync import WATCH_ALL_COMMAND
 from aeorsync.errors import BusyError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.pace import IDLE_POLL_S
@@ -40,7 +40,6 @@ _RESUME_GRACE_S: Final = 10.0
 """How long a watching client gets to resume, before it is paused again."""
 _COMMIT_GRACE_S: Final = 10.0
 """How long to wait for the pass that commits the last transfers. A busy folder is never idle."""
-_FOREGROUND_COMMAND: Final = "aeorsync sync --all --watch"
 
 
 class ServiceCheck:
@@ -54,31 +53,27 @@ class ServiceCheck:
         self._commit_deadline = 0.0
         self._status_before = find_folder_record(folder).read()
 
-    def wait(self, manager: ServiceManager) -> None:
-        """Wait until the service has completed a pass, or raise `CommandError` with the reason."""
-        with make_console(err=True).status("Waiting for the service to sync") as spinner:
-            progress, progress_at = None, self._clock.monotonic()
-            while True:
-                status = read_status(find_folder_record(self._folder))
-                self._extend_commit_deadline(status)
-                if status is not None and self._has_synced(status, manager):
-                    return
-                if status is not None and not manager.replaces_running_process:
-                    self._restart_earlier_watcher(status)
-                stored = None if status is None else status.status_record
-                if stored is not None and progress != (now := _progress_counters(stored)):
-                    progress, progress_at = now, self._clock.monotonic()
-                    left = (
-                        f": {format_count(stored.waiting, 'path')} left" if stored.waiting else ""
-                    )
-                    spinner.update(f"Waiting for the service to sync{left}")
-                is_absent = status is None or status.client is ClientState.NONE
-                is_stalled = self._clock.monotonic() - progress_at > _STALL_TIMEOUT_S
-                if is_absent and (is_stalled or manager.has_failed(sync_service())):
-                    raise self._not_started_error(manager)
-                if is_stalled:
-                    raise self._stalled_error(status, manager)
-                asyncio.run(asyncio.sleep(_POLL_S))
+    def follow(self, manager: ServiceManager) -> Iterator[int]:
+        """Yield the number of paths left until the service has synced, or raise `CommandError`."""
+        progress, progress_at = None, self._clock.monotonic()
+        while True:
+            status = read_status(find_folder_record(self._folder))
+            self._extend_commit_deadline(status)
+            if status is not None and self._has_synced(status, manager):
+                return
+            if status is not None and not manager.replaces_running_process:
+                self._restart_earlier_watcher(status)
+            stored = None if status is None else status.status_record
+            if stored is not None and progress != (now := _progress_counters(stored)):
+                progress, progress_at = now, self._clock.monotonic()
+                yield stored.waiting
+            is_absent = status is None or status.client is ClientState.NONE
+            is_stalled = self._clock.monotonic() - progress_at > _STALL_TIMEOUT_S
+            if is_absent and (is_stalled or manager.has_failed(sync_service())):
+                raise self._not_started_error(manager)
+            if is_stalled:
+                raise self._stalled_error(status, manager)
+            asyncio.run(asyncio.sleep(_POLL_S))
 
     def _restart_earlier_watcher(self, status: FolderStatus) -> None:
         """Make a process of an earlier installation reload its login, since cron restarts none.
@@ -175,8 +170,7 @@ def _restart_advice(manager: ServiceManager, reason: str | None) -> str:
     if reason is not None and (setting := manager.permission_advice(reason)):
         return f"{setting} Then run `{restart}`."
     return (
-        f"To see its output, run `{_FOREGROUND_COMMAND}`. When that "
-        f"works, run `{restart}` instead."
+        f"To see its output, run `{WATCH_ALL_COMMAND}`. When that works, run `{restart}` instead."
     )
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.config import service_definitions as service
+from aeorsync.cli.devices import service
 from aeorsync.config.service_definitions import kind_of, sync_service
 from aeorsync.system.interface.services import ManagerKind
 from aeorsync.system.macos.services import Launchd

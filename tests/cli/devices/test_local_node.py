@@ -10,6 +10,7 @@ import pytest
 
 from aeorsync.cli.devices import local_node
 from aeorsync.config.values import CommandError
+from aeorsync.node.operations import node_process
 from tests.support.nodes.processes import wait_until
 
 STAND_IN_NODE = """
@@ -25,9 +26,9 @@ sys.exit(1)
 def stand_in_node(monkeypatch, tmp_path):
     ready = tmp_path / "ready"
     service = SimpleNamespace(arguments=("-c", STAND_IN_NODE, str(ready)))
-    monkeypatch.setattr(local_node.services, "program_command", lambda: [sys.executable])
-    monkeypatch.setattr(local_node, "_node_service", lambda *_: service)
-    monkeypatch.setattr(local_node, "_log_in", lambda *_: wait_until(ready.exists))
+    monkeypatch.setattr(node_process.services, "program_command", lambda: [sys.executable])
+    monkeypatch.setattr(local_node, "node_service_at", lambda *_: service)
+    monkeypatch.setattr(local_node, "wait_and_sign_in", lambda *_: wait_until(ready.exists))
 
 
 def test_sigterm_stops_the_node_even_if_it_does_not_interrupt_the_wait():

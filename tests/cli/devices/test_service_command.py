@@ -10,10 +10,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from aeorsync.cli.devices import service_command
+from aeorsync.cli.devices import service, service_command
 from aeorsync.config import folders, settings_file
-from aeorsync.config import service_definitions as service
 from aeorsync.config.folders import RemoteLocation, SyncFolder
+from aeorsync.config.service_definitions import node_service, sync_service
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import parse
@@ -55,7 +55,7 @@ def use_manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
         (tmp_path / program).write_text(f"#!/bin/sh\n{script or FAKES[program]}\n")
         (tmp_path / program).chmod(0o755)
         if program == "launchctl":
-            monkeypatch.setattr(service, "services", macos_services)
+            monkeypatch.setattr(service.services, "managers", macos_services.managers)
 
     return use
 
@@ -142,7 +142,7 @@ def test_the_node_service_is_reported_as_started_only_once_the_node_is_ready(
     monkeypatch.setenv("XDG_DATA_HOME", str(link.parent))
     link.parent.mkdir()
     link.symlink_to(disk)
-    service.install(service.node_service(), start=False)
+    service.install(node_service(), start=False)
     with pytest.raises(CommandError, match="mount its disk"):
         service_command.start(service_command.ServiceName.NODE)
 
@@ -164,7 +164,7 @@ def test_a_node_that_is_restarted_endlessly_is_not_reported_as_started(
 ) -> None:
     use_manager("systemctl")
     monkeypatch.setattr(service_command, "_READY_TIMEOUT_S", 0)
-    service.install(service.node_service(), start=False)
+    service.install(node_service(), start=False)
     with pytest.raises(CommandError, match=r"is not ready.*journalctl"):
         service_command.start(service_command.ServiceName.NODE)
 
@@ -200,4 +200,4 @@ def test_accept_names_the_macos_setting_that_blocks_the_launch_agent(
     monkeypatch.setattr(service_check, "read_status", lambda _: status)
     check = service_check.ServiceCheck(folder)
     with pytest.raises(CommandError, match=f"has not synced.*{advice}"):
-        check.wait(service.install(service.sync_service()))
+        list(check.follow(service.install(sync_service())))

@@ -2,8 +2,9 @@
 
 import pytest
 
-from aeorsync.cli.devices.shared_blocks import FolderStorage, describe_added, render_storage
+from aeorsync.cli.devices.shared_blocks import describe_added, render_storage
 from aeorsync.device.folder.lending.measure import Sharing
+from aeorsync.device.setup.shared_blocks import FolderStorage
 
 GB = 10**9
 

@@ -50,7 +50,7 @@ from aeorsync.cli.devices import large_shares
 from aeorsync.device.folder.disk.root import SafeRoot
 
 large_shares.LARGE_SHARE_BYTES = 2500
-large_shares._free_space = lambda local: 5000
+large_shares.usable_space = lambda local: 5000
 SafeRoot.has_free_space = lambda root, size: size <= 5000
 """
 

@@ -35,7 +35,7 @@ import pytest
 import structlog
 import typer.main
 
-from aeorsync.config import service_definitions as service
+from aeorsync.cli.devices import service
 from aeorsync.core.private.slots import Kdf
 from aeorsync.remote.trust import system_trust
 from aeorsync.system import processes

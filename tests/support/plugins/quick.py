@@ -63,6 +63,7 @@ INCLUDED: Final = (
     "server/test_response.py",
     "service/test_reporter.py",
     "service/test_status_writer.py",
+    "setup",
     "storage",
     "thumbnails",
     "wire",
