@@ -76,7 +76,6 @@ from aeorsync.node.api.cluster import peers
 from aeorsync.node.api.commits import CommitChunks
 from aeorsync.node.api.commits import _parse_header as parse_commit
 from aeorsync.node.api.dav import preconditions, properties, proppatch, resources, xml_documents
-from aeorsync.node.api.device_reports import parse_exchange_reply
 from aeorsync.node.api.files import change_groups
 from aeorsync.node.api.files.listing import parse_glob
 from aeorsync.node.api.request import credentials, positions
@@ -111,7 +110,12 @@ from aeorsync.remote.address_cache import parse_address_list, parse_cache_file
 from aeorsync.remote.ca_succession import parse_successions
 from aeorsync.remote.discovery import parse_answer
 from aeorsync.remote.framed import error_from_frame
-from aeorsync.remote.peer import read_diff_page, read_tree_nodes, read_unchanged_reply
+from aeorsync.remote.peer import (
+    parse_exchange_reply,
+    read_diff_page,
+    read_tree_nodes,
+    read_unchanged_reply,
+)
 from aeorsync.runtime import redact
 from aeorsync.runtime.compression import apply_delta, compress, decompress, make_delta
 from aeorsync.wire import (
@@ -1689,7 +1693,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
                 | {"has_more": False, "will_push": True}
             )
         ],
-        ("api.device_reports:parse_exchange_reply",),
+        ("remote.peer:parse_exchange_reply",),
         JSON,
     ),
     Parser(

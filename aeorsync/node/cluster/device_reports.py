@@ -1,7 +1,7 @@
 """The latest report about each folder of each sync client (`wire.device_reports`).
 
 Reports are held in memory and never committed. Nodes exchange them directly
-(`api.device_reports`). A copy is saved as a local record, so that the last contact
+(`cluster.safety.exchange`). A copy is saved as a local record, so that the last contact
 survives a restart:
 
     a folder is new, or starts or stops needing attention    at most once a minute
@@ -14,7 +14,7 @@ survives a restart:
 import asyncio
 import math
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import Final
 from uuid import UUID
@@ -24,6 +24,7 @@ from msgspec.structs import replace
 
 from aeorsync.core.schedule import maintenance_day
 from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError
+from aeorsync.node.cluster.peers.scope import PeerScope
 from aeorsync.node.storage.store.local_records import RAW, LocalRecord, LocalRecordStore
 from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.clock import WallClock
@@ -114,11 +115,13 @@ class DeviceReports:
     Attributes:
         table_id: A random id. Revisions are comparable only within one table.
         revision: The number of reports that were added so far.
+        listeners: The events that are set when a report is added.
     """
 
     def __init__(self) -> None:
         self.table_id = randomness.token_hex(8)
         self.revision = 0
+        self.listeners: set[asyncio.Event] = set()
         self._reports: dict[_FolderKey, HeldReport] = {}  # ordered by revision
         self._saved_revision = 0
         self._revision_to_save = 0
@@ -155,6 +158,8 @@ class DeviceReports:
             self._revision_to_save = self.revision
         if len(self._reports) > MAX_REPORTS:
             self._evict_one(now)
+        for listener in self.listeners:
+            listener.set()
 
     def forget_obsolete(self, latest: ReceivedReport, known: Collection[str], now: Now) -> None:
         """Mark the folders that the sender of a report no longer syncs as forgotten.
@@ -175,11 +180,11 @@ class DeviceReports:
                 self.add(replace(held.at(now), report=forgotten, age_ms=0), now, None)
 
     def page_after(
-        self, revision: int, now: Now, peer_id: int | None, may_send: Callable[[str], bool]
+        self, revision: int, now: Now, peer_id: int | None, scope: PeerScope
     ) -> tuple[list[ReceivedReport], int]:
         """Return the next reports for a peer, and the revision at which the page ends.
 
-        ``may_send`` returns whether the peer may know a path.
+        The page has only reports about paths in the peer's ``scope``.
         """
         page: list[ReceivedReport] = []
         if revision >= self.revision:
@@ -187,7 +192,9 @@ class DeviceReports:
         for held in self._reports.values():
             # A peer that starts from the beginning may have lost what it once relayed.
             is_echo = revision and peer_id is not None and held.via == peer_id
-            if held.revision > revision and not is_echo and may_send(held.report.path):
+            if held.revision <= revision or is_echo:
+                continue
+            if scope.is_everything or scope.filter.passes(held.report.path):
                 page.append(held.at(now))
                 if len(page) == MAX_PAGE_REPORTS:
                     return page, held.revision

@@ -167,6 +167,7 @@ class Member:
         )
         self.upload_limit = self._context.upload_limit
         self.reports = self._context.reports
+        self.device_reports = self._context.device_reports
 
         def connections() -> Mapping[int, PeerConnection]:
             return self.connections.all

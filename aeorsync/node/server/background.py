@@ -30,7 +30,6 @@ from aeorsync.node.adapters.nextcloud.properties import forget_deleted_files, re
 from aeorsync.node.api.attention.node_entries import list_own_entries
 from aeorsync.node.api.attention.notifier import Notifier
 from aeorsync.node.api.cluster.node_reports import report_to_peers
-from aeorsync.node.api.device_reports import exchange_with_peers
 from aeorsync.node.api.operations.jobs import (
     make_task_runner,
     open_task_queue,
@@ -142,9 +141,9 @@ class BackgroundServices:
         supervisor.start("notifications", Notifier(node).run)
         supervisor.start("srv", self.srv.run)
         supervisor.start(
-            "saved reports", partial(node.device_reports.persist, node.repository, node.wall)
+            "saved reports",
+            partial(node.member.device_reports.persist, node.repository, node.wall),
         )
-        supervisor.start("report exchange", partial(exchange_with_peers, node))
         supervisor.start("node reports", partial(report_to_peers, node, list_own_entries))
         purging = await blocking.run(self._create_purge_worker)
         supervisor.start("purges", partial(process_purges_periodically, node.repository, purging))

@@ -36,7 +36,7 @@ def test_an_app_that_only_polls_causes_no_disk_writes(call, app, loop):
     for _ in range(2):
         app.list()
         call.here.wait(7_200_000)
-        loop.run(node.device_reports.save_if_due(node.repository, node.wall))
+        loop.run(node.member.device_reports.save_if_due(node.repository, node.wall))
         saved.append(node.repository.get_record("device-reports", "all"))
     assert saved[0] == saved[1] is not None
 

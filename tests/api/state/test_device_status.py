@@ -309,9 +309,9 @@ def test_restarted_node_keeps_the_last_contact_but_claims_nothing_in_sync(
         send_report(call)
         send_report(call, folder_id=hex_id(2), path="/z", state="stopped", is_final=True)
         last_contact = listed_clients(call)[0]["last_contact"]
-        call.run(call.here.node.device_reports.save(call.repository, clock))
+        call.run(call.here.node.member.device_reports.save(call.repository, clock))
     with run_node_with_client(loop, tmp_path, wall=clock) as call:
-        call.run(call.here.node.device_reports.load(call.repository, clock))
+        call.run(call.here.node.member.device_reports.load(call.repository, clock))
         assert shown_states(call) == [("unknown", "node-restarted"), ("stopped", "")]
         assert abs(listed_clients(call)[0]["last_contact"] - last_contact) < 100
         call.here.wait(LIFETIME_MS)
@@ -326,7 +326,7 @@ def test_sync_passes_cause_no_disk_write_but_a_new_problem_is_saved(call: NodeCl
     def saved_after(wait_ms: int, **changes: Any) -> bytes | None:
         call.here.wait(wait_ms)
         send_report(call, **changes)
-        call.run(node.device_reports.save_if_due(call.repository, node.wall))
+        call.run(node.member.device_reports.save_if_due(call.repository, node.wall))
         return record.read(call.repository)
 
     first = saved_after((4 * 3_600_000 - node.wall.now_ms()) % 86_400_000)  # at 04:00
@@ -344,6 +344,6 @@ def test_sync_passes_cause_no_disk_write_but_a_new_problem_is_saved(call: NodeCl
 
 def test_unreadable_saved_reports_are_ignored(call: NodeClient) -> None:
     LocalRecord("device-reports", "all", RAW).write(call.repository, b"\xff")
-    call.run(call.here.node.device_reports.load(call.repository, call.here.node.wall))
+    call.run(call.here.node.member.device_reports.load(call.repository, call.here.node.wall))
     send_report(call)
     assert shown_states(call) == IN_SYNC

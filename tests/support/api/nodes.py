@@ -41,6 +41,7 @@ from aeorsync.node.api.web.startup_gate import StartupGate
 from aeorsync.node.cluster.acknowledgements.guarantees import ConsistencyGuarantees
 from aeorsync.node.cluster.connections.peer_connection import PeerConnection
 from aeorsync.node.cluster.connections.versionless import VersionlessPeers
+from aeorsync.node.cluster.device_reports import DeviceReports
 from aeorsync.node.cluster.member import Member
 from aeorsync.node.cluster.members.absence import MissedDeletionGuard
 from aeorsync.node.cluster.members.roster import Roster
@@ -274,7 +275,8 @@ async def running(
     usual.roster = getattr(member, "roster", None) or Roster(repository)
     usual.roles = Roles(repository)
     usual.reports = ReportTable(member.node_id, clock)
-    shared = ("roster", "guarantees", "reports", "roles")
+    usual.device_reports = DeviceReports()
+    shared = ("roster", "guarantees", "reports", "device_reports", "roles")
     for name in (*shared, "write_rejection_reason", "write_rejection_reason_at"):
         if not hasattr(member, name):
             setattr(member, name, getattr(usual, name))

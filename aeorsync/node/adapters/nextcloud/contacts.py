@@ -108,7 +108,7 @@ def _is_temporary(error: AeorError) -> bool:
 
 
 def _report(call: Call, cause: str, path: str, status: int = 0) -> None:
-    table = call.node.device_reports
+    table = call.node.member.device_reports
     report = FolderReport(
         client_id=_CLIENT_ID,
         name="",

@@ -90,7 +90,7 @@ def client_statuses(node: Node, access: Access) -> list[ClientStatus]:
     now = Now.read(node.wall)
     reports = [
         one
-        for one in node.device_reports.all()
+        for one in node.member.device_reports.all()
         if _may_see(access, one.report.path) and not one.report.cause.startswith("app-")
     ]
     in_sync = [
@@ -126,7 +126,7 @@ def client_statuses(node: Node, access: Access) -> list[ClientStatus]:
 def with_app_status(node: Node, access: Access, device: DeviceItem) -> DeviceItem:
     """Return a device with the last contact and refusal of the app that uses its key, if any."""
     now = Now.read(node.wall)
-    for held in node.device_reports.all():
+    for held in node.member.device_reports.all():
         if held.received.key_id != device.id:
             continue
         report, at_ms = held.report, now.wall_ms - held.at(now).age_ms

@@ -26,7 +26,6 @@ from aeorsync.node.api.state.own_addresses import OwnAddresses
 from aeorsync.node.api.state.sign_in_links import SignInLinks
 from aeorsync.node.api.state.task_queue import TaskQueue
 from aeorsync.node.api.state.transient_events import TransientEvents
-from aeorsync.node.cluster.device_reports import DeviceReports
 from aeorsync.node.cluster.member import Member
 from aeorsync.node.cluster.peers.sync_stats import SyncStats
 from aeorsync.node.cluster.rotation.follower import RotationFollower
@@ -189,7 +188,6 @@ class Node:
     limits: Limits = field(default_factory=Limits)
     read_batcher: CallBatcher = field(default_factory=CallBatcher)  # see `run_short_read`
     sign_in_links: SignInLinks = field(default_factory=SignInLinks)
-    device_reports: DeviceReports = field(default_factory=DeviceReports)
     sync_stats: SyncStats = field(default_factory=SyncStats)
     counters: Counters = field(default_factory=Counters)
     tasks: TaskQueue = field(default_factory=TaskQueue)

@@ -4,11 +4,12 @@ A node has one `PeerConnectionContext`. Settings that change at run time, such a
 interval, are updated in place, so every holder of the context sees the new value.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 
 from aeorsync.node.cluster.connections.recent_trees import RecentTrees
 from aeorsync.node.cluster.connections.turns import FirstPullTurns
+from aeorsync.node.cluster.device_reports import DeviceReports
 from aeorsync.node.cluster.members.absence import MissedDeletionGuard
 from aeorsync.node.cluster.members.roster import RejectionState, Roster
 from aeorsync.node.cluster.peers.records import PeerConnectionDefaults, PeerConnectionRecord
@@ -59,11 +60,14 @@ class PeerConnectionContext:
     direct_sources: Callable[[], set[int]] = set
     # Returns whether filters hide any path from a node; set by the registry, too.
     hides_paths_from: Callable[[int], bool] = lambda _: True
+    # Returns the records of all peer connections; set by the registry, too.
+    records: Callable[[], Sequence[PeerConnectionRecord]] = tuple
     # Called after a change that may have removed a direct source; set by the registry, too.
     on_connection_change: Callable[[], None] = lambda: None
     # Called when a peer may have another signing key; None if this node cannot follow rotations.
     on_key_mismatch: Callable[[PeerConnectionRecord], Awaitable[None]] | None = None
     turns: FirstPullTurns = field(default_factory=FirstPullTurns)
+    device_reports: DeviceReports = field(default_factory=DeviceReports)
     recent_trees: RecentTrees = field(init=False)
     reports: ReportTable = field(init=False)
     upload_limit: UploadLimit | None = field(init=False)  # None for no limit

@@ -98,6 +98,7 @@ class PeerConnectionRegistry:
         self._context = context
         context.direct_sources = self.direct_sources
         context.hides_paths_from = self.hides_paths_from
+        context.records = self.records
         context.on_connection_change = self._replace_lost_sources
         self._roster = roster
         self._versionless = versionless

@@ -66,7 +66,7 @@ from aeorsync.node.cluster.pull.cycle import (
     run_cycle,
 )
 from aeorsync.node.cluster.repair import run_first_cycle
-from aeorsync.node.cluster.safety.exchange import ReportFollower
+from aeorsync.node.cluster.safety.exchange import DeviceReportExchange, ReportFollower
 from aeorsync.node.storage.maintenance.future_versions import (
     may_have_future_versions,
     rewrite_future_versions,
@@ -245,7 +245,15 @@ class NodeSession:
         self._trees = PeerTrees(context, self._trigger_pull)
         peer_id = connection.record.peer_id
         is_filtered = partial(context.hides_paths_from, peer_id)
-        reports = ReportFollower(context.reports, peer_id, self._remote, is_filtered)
+        devices = DeviceReportExchange(
+            context.device_reports,
+            peer_id,
+            self._remote,
+            context.repository,
+            context.wall,
+            context.records,
+        )
+        reports = ReportFollower(context.reports, peer_id, self._remote, is_filtered, devices)
         try:
             await task_group(
                 self._listen(reports),
