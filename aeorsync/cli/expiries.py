@@ -45,7 +45,7 @@ def _fetch_expiries(node: TargetNode) -> Iterator[tuple[int, str]]:
 
     Public links and the logins of single sign-on are omitted, because they are brief by design.
     """
-    with suppress(CommandError):  # older nodes have no devices or shares
+    with suppress(CommandError):  # a key may be refused these listings
         for key in list_visible_keys(node)["items"]:
             is_login = key.get("login")
             is_brief_login = is_login and key["expires_at"] - key["created_at"] <= DAY_MS
@@ -55,7 +55,7 @@ def _fetch_expiries(node: TargetNode) -> Iterator[tuple[int, str]]:
         reply: JsonOf[DevicesReply] = send_request(node, "GET", "/devices")
         for device in reply["items"]:
             for folder in device["folders"]:
-                if folder.get("is_granted", True):
+                if folder["is_granted"]:
                     yield folder["expires_at"], f"{folder['path']} on {device['name']}"
         shares: JsonOf[SharesReply] = send_request(node, "GET", "/auth/shares")
         for share in shares["items"]:

@@ -39,6 +39,8 @@ from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.users import CurrentPerson
 
 
 def resolve_local_argument(
@@ -92,10 +94,11 @@ def require_own_or_shared(node: TargetNode, status: StatusRecord, local: Path, p
     For an administrator, that path holds files of other people which the directory does not show.
     """
     if status.scope.is_home and local.is_relative_to(Path(status.local, SHARED_NAME)):
-        person = run_with_client(node, lambda client: client.call("GET", "/auth/person"))
-        if not any(
-            paths.is_inside(paths.TreePath(path), share) for share in person.get("shared", ())
-        ):
+        person: JsonOf[CurrentPerson] = run_with_client(
+            node, lambda client: client.call("GET", "/auth/person")
+        )
+        shares = map(paths.TreePath, person["shared"])
+        if not any(paths.is_inside(paths.TreePath(path), share) for share in shares):
             text = (
                 f"{local} is not itself shared with you. "
                 "Nothing was changed. Name a shared file or folder, or a path on the server"

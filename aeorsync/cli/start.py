@@ -116,7 +116,7 @@ def warn_if_in_synced_folder(data: Path) -> Iterator[str]:
             for folder in filter(location.is_relative_to, folders):
                 yield (
                     f"the data folder {location} is inside the synced folder {folder}. It is "
-                    "excluded from syncing, but older clients upload it, including this "
+                    "excluded from syncing, but a copy of that folder would include this "
                     "node's keys. Use -D to choose a location outside the synced folder"
                 )
                 return

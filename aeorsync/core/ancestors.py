@@ -140,7 +140,7 @@ class Lineage:
         """Whether an undo, a restore or a move made this conflict.
 
         An undo rewrites the sides with their old stamps. Other recreated sides, and those of an
-        undone merge, are marked, unless the node predates merging.
+        undone merge, are marked, unless they date from before merges existed.
         """
         common = reduce(_common, (side.context for side in sides))
         written = [one for one in self.versions.values() if not self._is_rewritten_winner(one)]

@@ -6,7 +6,7 @@
 A conflict copy holds a losing version and is placed next to the winning version. Its name contains
 the device that wrote the version, the time (UTC) at which a node accepted it, and a short hash of
 the version id. The node supplies all three, so every synced folder uses the same name. The second
-form is the only one that older clients write. A number is appended if the name is taken. The stem
+form is the only one that older clients wrote. A number is appended if the name is taken. The stem
 is truncated if the name is too long. All functions are pure.
 """
 

@@ -5,9 +5,8 @@ The second half of a dot is a 64-bit number. In new versions it has two parts:
     write counter of the incarnation (32 bits)   mark of the API key (32 bits)
 
 Nodes only compare two such numbers of the same incarnation, and the upper part decides the
-comparison. Nodes that predate this feature therefore need not know about the lower part. They
-count 1, 2, 3, ... Recording the author needs no extra field, record or write, and the author never
-affects a comparison.
+comparison. Versions from before author marks are numbered 1, 2, 3, ... Recording the author needs
+no extra field, record or write, and the author never affects a comparison.
 
 The *mark* of a key is the first 8 hex digits of its id. The mark 0 means no author.
 """

@@ -6,8 +6,7 @@ stays closed when it is written, unless the client declares its mode *exact*. A 
 deleted and created again is open.
 
 Versions store the mode at the end of the media type, as in ``text/plain;mode=600``, or
-``;mode=600`` for a directory. Nodes that predate this feature store and replicate the media type
-unchanged.
+``;mode=600`` for a directory.
 
 A file that was *reopened* by an exact mode is marked ``;mode=644``. Clients widen the permissions
 of their copies only if the mark is present, because a version may lack it merely because its
@@ -24,7 +23,7 @@ READ_BITS: Final = 0o044
 DEFAULT_MODE: Final = 0o644
 EXECUTABLE_MODE: Final = 0o755
 REOPENED: Final = 0o1000
-"""The mark of a reopened file in the mode of a private folder's seal. Older clients drop it."""
+"""The mark of a reopened file in the mode of a private folder's seal."""
 _MARK: Final = ";mode="
 _SUFFIX_SIZE: Final = len(_MARK) + 3
 _MODE_PATTERN: Final = lazy_regex(r"6[04][04]\Z")

@@ -186,9 +186,8 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
     def is_purge(self) -> bool:
         """Whether this version purges the earlier content of the path (`storage.changes.purge`).
 
-        Nodes that predate purging treat it as the deletion of a directory, which has no content to
-        retain. Ordinary directory deletions have no base. Because a purge has a base, those nodes
-        retain nothing of the versions that it replaced.
+        It is stored as the deletion of a directory with a base. Ordinary deletions of directories
+        have none.
         """
         return self.deleted and self.kind == Kind.DIRECTORY and self.base == EMPTY_CONTENT_HASH
 

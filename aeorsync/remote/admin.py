@@ -20,8 +20,9 @@ class JsonOf[Struct](dict[str, Any]):
     """The type of one of the server's structs as decoded JSON. For annotations only.
 
     mypy checks field names and types against the struct (``tools/json_types.py``). The value
-    is the plain dict that the node sent: it keeps unknown fields and has no defaults. Use ``get``
-    for a field that older nodes or AeorDB omit.
+    is the plain dict that the node sent: it keeps unknown fields and has no defaults. Index a
+    field that a node always sends. Use ``get`` only for one that may be `UNSET`, that a struct
+    with ``omit_defaults`` leaves out, or that AeorDB lacks if the command works with its nodes.
     """
 
 

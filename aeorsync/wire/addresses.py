@@ -60,7 +60,7 @@ class ListedNode(msgspec.Struct, frozen=True):
         role: ``full`` if a client may switch to the node. Otherwise the reason why not:
             ``removed`` (or its certificate was revoked), ``leaving``, ``replica``, ``read-only``
             (it rejects writes), ``filtered`` (a filter or one-way sync separates it from the
-            responding node) or ``outdated`` (it has no ``GET /addresses``).
+            responding node) or ``outdated`` (it has not published its addresses).
     """
 
     node_id: int

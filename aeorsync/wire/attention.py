@@ -51,5 +51,5 @@ def explain_old_key(names: str) -> str:
     return (
         f"The old signing key may still open {names}. A node that is off gets the new key when it "
         "starts, and a paused one when you resume it. For any other, run aeorsync key export on a "
-        "node that has the new key. Then upgrade the other node, and run aeorsync key import there"
+        "node that has the new key. Then run aeorsync key import on the other node"
     )

@@ -1,7 +1,7 @@
 """The bodies of ``/sync/conflicts``, shared by both ends of a connection.
 
 They have AeorDB's fields and some extensions. Times are milliseconds since the Unix epoch unless
-stated otherwise. Hashes are hex. Fields that an older server does not send have defaults.
+stated otherwise. Hashes are hex. Fields that AeorDB does not send have defaults.
 """
 
 from typing import Literal

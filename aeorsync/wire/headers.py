@@ -32,7 +32,7 @@ MODE = "X-AeorSync-Mode"
 HOME = "Aeorsync-Home"
 REMAINING_BYTES_HEADER = "X-AeorSync-Coming"
 CONFIRMED = "X-AeorSync-Confirmed"
-"""``true`` if a user has confirmed a deletion. This is a header so that older nodes ignore it."""
+"""``true`` if a user has confirmed a deletion."""
 MERGED = "X-AeorSync-Merged"
 """``true`` if an upload is the merge of the conflict that it replaces."""
 FROM_HEADER = "X-AeorSync-From"
@@ -62,7 +62,7 @@ ACK_TIMEOUT = "X-Ack-Timeout"
 ACKNOWLEDGED_BY = "X-Acknowledged-By"
 """Ids of the nodes that have a change, in the response to a request with a consistency level."""
 ACK_REPORT = "X-Ack-Report"
-"""Asks for `UNCONFIRMED` in the response. This is a header so that older nodes ignore it."""
+"""Asks for `UNCONFIRMED` in the response."""
 UNCONFIRMED = "X-Unconfirmed"
 """The nodes that have not confirmed a change of access; see `wire.unconfirmed`."""
 READ_CONSISTENCY_HEADER = "X-Read"
@@ -78,8 +78,6 @@ MAX_HEARTBEAT_S = 60
 QUIET_HEADER = "X-AeorSync-Quiet"
 """Sent by a node that follows a peer's trees by `wire.peers.TreeState`, and does not poll."""
 
-MAX_NS = 1 << 62
-"""Kept for compatibility; `core.versions` defines the valid range of times."""
 OWNER_MAY_EXECUTE = 0o100
 
 _SECONDS = lazy_regex(r"[0-9]{1,9}\Z")

@@ -66,7 +66,7 @@ class Invitee(msgspec.Struct, frozen=True):
 
     name: str  # the machine's name
     is_node: bool = False  # whether it is a node that wants to join
-    is_device: bool = False  # whether it wants a device key. Older nodes ignore this.
+    is_device: bool = False  # whether it wants a device key
     # The keys that the machine already holds for this cluster, at most `MAX_DEVICE_KEYS`. The
     # first valid device key of the invitation's user receives the folder. Send them only over a
     # connection that the pinned CA of their login has verified: a code does not prove the cluster.

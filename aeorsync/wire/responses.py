@@ -1,6 +1,6 @@
 """Responses of `/files`, `/versions` and `/search` that the client library returns as is.
 
-The defaults apply when reading, because older nodes and AeorDB omit fields. If the protocol has
+The defaults apply when reading, because AeorDB omits fields. If the protocol has
 another name for a type, or adds a leading field such as ``restored``, the API defines a subclass.
 Times are milliseconds since the Unix epoch.
 """
@@ -38,7 +38,7 @@ class TrashEntry(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UndeleteResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of restoring from the trash. An older server sends no ``paths``.
+    """The result of restoring from the trash.
 
     Attributes:
         path: The restored path.

@@ -1,10 +1,12 @@
-"""The bodies of ``POST /sync/trash``, which looks up the versions of deleted paths."""
+"""The bodies of ``POST /sync/trash`` and ``GET /files/deleted``, which look up deleted paths."""
 
 from typing import Final
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
 from aeorsync.wire.bodies import RequestBody
+from aeorsync.wire.responses import TrashEntry
 
 MAX_PATHS: Final = 2_000
 """Maximum number of paths in one request, counting both fields."""
@@ -78,3 +80,32 @@ class TrashReply(msgspec.Struct, frozen=True, omit_defaults=True):
     remaining: list[str] = []
     moved: list[str] = []
     is_joining: bool = False
+
+
+class DeletedItem(TrashEntry, frozen=True):
+    """A deleted entry that can be restored.
+
+    Attributes:
+        files: With ``grouped``, the number of files and symlinks that a restore brings back.
+        marker: With ``grouped``, the deleted marker file of a private folder's store, or null.
+        may_restore: With ``grouped``, whether the caller has permission to restore the entry.
+    """
+
+    files: int | UnsetType = UNSET
+    marker: str | UnsetType | None = UNSET
+    may_restore: bool | UnsetType = UNSET
+
+
+class DeletedListing(msgspec.Struct, frozen=True, kw_only=True):
+    """A listing of deleted entries.
+
+    Attributes:
+        total: Total number of entries, regardless of the limit. Absent when paginating.
+        next: Cursor for the next page, or None on the last page. Absent unless paginating.
+        stored_size: If requested, the total bytes of the deleted files that this node stores.
+    """
+
+    items: list[DeletedItem]
+    total: int | UnsetType = UNSET
+    next: str | UnsetType | None = UNSET
+    stored_size: int | UnsetType = UNSET

@@ -1,4 +1,4 @@
-"""Commands print a node's JSON as it was sent, whether the node is older or newer."""
+"""Commands print a node's JSON as it was sent, also with fields that they do not know."""
 
 import json
 from typing import Any
@@ -7,24 +7,13 @@ import pytest
 
 from aeorsync.remote import admin
 from tests.support.commands.in_process import Call
+from tests.support.commands.peer_reply import USUAL_PEER
 from tests.support.loopback.ports import REFUSING_URL
 
 TEXT = "a\x1b[2Jb"
 """A text from the node that would clear the terminal."""
 NEWER = {"added_later": {"kind": "unknown"}}
-PEER = {
-    "node_id": 2,
-    "address": "http://b:1",
-    "label": TEXT,
-    "state": "a new state",
-    "reason": None,
-    "last_sync_at": None,
-    "sync_status": {"last_error": None},
-    "sync_paths": None,
-    "clock_offset_ms": None,
-    "round_trip_ms": None,
-    **NEWER,
-}
+PEER = {**USUAL_PEER, "node_id": 2, "label": TEXT, "state": "a new state", **NEWER}
 STATUS = {"node_id": 1, "version": TEXT, "seq": 0, "root_hash": "", "peers": [PEER], **NEWER}
 USER = {"user_id": "u", "username": TEXT, "email": None, "tags": [], "rules": [], "bounds": []}
 USER |= {"is_active": True, "is_duplicate": False, **NEWER}

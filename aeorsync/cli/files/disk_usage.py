@@ -15,10 +15,12 @@ from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import read_path
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.core.plurals import format_size
-from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
+from aeorsync.errors import DeniedError, NotFoundError
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.trash import DeletedListing
 
 DU_EPILOG: Final = """\
 Examples:
@@ -75,11 +77,10 @@ async def fetch_trash_size(client: BaseClient, path: str) -> int | None:
         return None
     query = {"path": path, "limit": "0", "skip_moved": "true", "stored_size": "true"}
     try:
-        listing = await client.call("GET", "/files/deleted", query=query)
-    except BadRequestError, DeniedError, NotFoundError:  # an older node, or a limited key
+        listing: JsonOf[DeletedListing] = await client.call("GET", "/files/deleted", query=query)
+    except DeniedError, NotFoundError:  # a limited key
         return None
-    size: int | None = listing.get("stored_size")
-    return size
+    return listing.get("stored_size")  # AeorDB does not report it
 
 
 def _render_size_table(reply: dict[str, Any]) -> list[RenderableType]:

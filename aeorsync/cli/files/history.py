@@ -30,7 +30,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.plurals import format_size
 from aeorsync.core.versions import Kind
-from aeorsync.errors import BadRequestError, NotFoundError
+from aeorsync.errors import NotFoundError
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
 
@@ -166,7 +166,7 @@ async def _read_history_and_timeline(
         # The root, a deleted directory, or one that exists only through its contents.
         try:
             timeline = await read_timeline()
-        except NotFoundError, BadRequestError:
+        except NotFoundError:
             raise unknown from None
         reply = {
             "path": where.path[1:],
@@ -180,7 +180,7 @@ async def _read_history_and_timeline(
         return _PathHistory(reply)
     try:
         return _PathHistory(reply, await read_timeline())
-    except (NotFoundError, BadRequestError) as error:
+    except NotFoundError as error:
         return _PathHistory(reply, no_timeline_reason=error.message)
 
 
@@ -228,10 +228,6 @@ async def _fetch_history(
 
 def _explain_no_versions(where: ServerPath) -> str | None:
     """Return what happened to a path that has no versions; None if nothing is known."""
-    if read_path(where, lambda client: is_folder(client, where.path)):
-        command = path_command("restore", where, "--at", "yesterday", "--dry-run")
-        reason = "the server is too old to show its timeline"
-        return f"{where.path} is a folder, and {reason}. To see what has changed: {command}"
     gone = read_path(where, lambda client: client.trash(where.path, 1))
     if gone and gone[0].path == where.path and gone[0].moved_to:
         return f"{where.path} was moved to {gone[0].moved_to}"

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 from aeorsync.cli.file_client import InProcessNode, ServerPath
 from aeorsync.cli.printing import print_warning
 from aeorsync.cli.private.opening import as_private_client
-from aeorsync.errors import AeorError, DeniedError, LongOfflineError
+from aeorsync.errors import AeorError, DeniedError, NotFoundError
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
@@ -20,7 +20,7 @@ async def is_node_joining(client: BaseClient) -> bool:
 
     private = as_private_client(client)
     node = client if private is None else private.store.node
-    with suppress(DeniedError, LongOfflineError):  # a 0.5.0 node treats the request as a sync
+    with suppress(DeniedError, NotFoundError):  # a key without rights, or an AeorDB node
         return (await node.deleted_versions(TrashRequest())).is_joining
     return False
 

@@ -33,7 +33,7 @@ from aeorsync.config.values import CommandError
 from aeorsync.core.paths import TreePath
 from aeorsync.core.plurals import format_count, join_first
 from aeorsync.core.private.layout import SUFFIX
-from aeorsync.errors import BadRequestError, NotFoundError
+from aeorsync.errors import NotFoundError
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.purges import BYTES_DEFERRED
 
@@ -81,9 +81,6 @@ _PRIVATE_KEPT_NOTICE: Final = "The private folder itself is kept. To purge it: {
 _DELETED_PRIVATE_NOTICE: Final = "A private folder that was at this path is kept. To purge it: {}"
 _PRIVATE_COPIES_NOTICE: Final = (
     "Nodes cannot identify copies of private files, or their earlier paths."
-)
-_NODE_TOO_OLD_ERROR: Final = (
-    "{} is too old to purge only old versions: upgrade it. Nothing was removed"
 )
 
 commands = Commands()
@@ -267,18 +264,12 @@ def preview_purge(
     where: ServerPath, stored_path: str, *, old_versions: bool = False
 ) -> JsonOf[PurgedReply]:
     """Return a preview of what a purge would remove."""
-    request = {
-        "path": stored_path,
-        "dry_run": True,
-        **_old_versions_field(old_versions=old_versions),
-    }
+    request = {"path": stored_path, "dry_run": True, "old_versions": old_versions}
     try:
         found: JsonOf[PurgedReply] = send_request(
             where.node, "POST", PURGES_ROUTE, request, deadline_s=_PURGE_TIMEOUT_S
         )
     except CommandError as error:
-        if isinstance(error.__cause__, BadRequestError) and "old_versions" in error.message:
-            raise CommandError(_NODE_TOO_OLD_ERROR.format(where.node.url)) from error
         raise CommandError(
             error.message.replace(stored_path, where.path), error.exit_code
         ) from error
@@ -289,18 +280,13 @@ def start_purge(
     node: TargetNode, path: str, seen: str | None, *, old_versions: bool = False
 ) -> JsonOf[PurgedReply]:
     """Purge a path; with ``seen`` of a preview, only if nothing was written there since."""
-    request = {"path": path, "seen": seen, **_old_versions_field(old_versions=old_versions)}
+    request = {"path": path, "seen": seen, "old_versions": old_versions}
     return send_request(node, "POST", PURGES_ROUTE, request, deadline_s=_PURGE_TIMEOUT_S)
 
 
 def fetch_purges(node: TargetNode) -> JsonOf[PurgesReply]:
     """Return all purges, with the progress of each node."""
     return send_request(node, "GET", PURGES_ROUTE)
-
-
-def _old_versions_field(*, old_versions: bool) -> dict[str, bool]:
-    """Return the field for a purge of old versions, which older nodes refuse even when false."""
-    return {"old_versions": True} if old_versions else {}
 
 
 async def _delete_in_private_folder(client: BaseClient, path: str) -> None:

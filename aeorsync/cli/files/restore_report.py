@@ -165,8 +165,6 @@ def preview_lines(where: ServerPath, moment: int, plan: RestoreResult) -> Iterab
             f"... and {plan.changed - _MAX_CHANGES_SHOWN:,} more; --dry-run --json lists all",
             "dim",
         )
-    if not plan.content_checked:
-        yield Text("The node is too old to check whether it still has their content.", "yellow")
 
 
 def suggestion_lines(purpose: str, *commands: str) -> list[Text]:

@@ -228,9 +228,7 @@ def _confirm_restore(
     where = target.where
     if [one.path for one in plan.changes] == [where.path]:
         return
-    # An older node does not say whether the folder existed before that time.
-    deletes_all = any(one.path == where.path and one.change == "gone" for one in plan.changes)
-    if sys.stdin.isatty() or (deletes_all and not plan.content_checked):
+    if sys.stdin.isatty():
         print_lines(*_preview_lines(target, moment, plan, expected), err=True)
         confirm(f"Restore {display_path(where)} to {format_moment(moment)}?", assume_yes=False)
 

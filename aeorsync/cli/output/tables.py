@@ -36,7 +36,7 @@ def peers_table(peers: list[JsonOf[PeerState]]) -> Group:
     for peer in peers:
         state = _connection_state(peer)
         called = escape_unprintable(peer_name(peer))
-        others = (peer.get("name"), peer["address"], peer["node_id"])
+        others = (peer["name"], peer["address"], peer["node_id"])
         names = dict.fromkeys(
             [called, *(escape_unprintable(str(other)) for other in others if other)]
         )
@@ -48,8 +48,8 @@ def peers_table(peers: list[JsonOf[PeerState]]) -> Group:
             format_time_ago(
                 max(
                     peer["last_sync_at"] or 0,
-                    peer.get("last_push_at") or 0,
-                    peer.get("last_offer_at") or 0,
+                    peer["last_push_at"] or 0,
+                    peer["last_offer_at"] or 0,
                 )
             ),
             _format_clock_offset(peer),
@@ -80,7 +80,7 @@ def _name_notes(peer: JsonOf[PeerState], called: str, notes: list[str]) -> list[
 
 
 def _connection_state(peer: JsonOf[PeerState]) -> str:
-    if not peer.get("enabled", True):
+    if not peer["enabled"]:
         return "paused"
     if is_incoming_only(peer):
         return "incoming"
@@ -89,10 +89,10 @@ def _connection_state(peer: JsonOf[PeerState]) -> str:
 
 def is_incoming_only(peer: JsonOf[PeerState]) -> bool:
     """Whether a peer that this node cannot reach connects to this node, as one behind NAT does."""
-    if peer["state"] != "disconnected" or peer.get("presence") != "active":
+    if peer["state"] != "disconnected" or peer["presence"] != "active":
         return False
     # A peer that has just stopped is not suspected yet, but has sent no heartbeat since.
-    return peer.get("enabled", True) and (peer.get("heard_at") or 0) > peer["since"]
+    return peer["enabled"] and (peer["heard_at"] or 0) > peer["since"]
 
 
 def name_cell(name: str) -> Text:
@@ -104,7 +104,7 @@ def name_cell(name: str) -> Text:
 
 def peer_name(peer: JsonOf[PeerState] | JsonOf[MemberState]) -> str:
     """Return a peer's display name: its label, name or address."""
-    return str(peer["label"] or peer.get("name") or peer["address"])
+    return str(peer["label"] or peer["name"] or peer["address"])
 
 
 def cycles_table(report: JsonOf[TriggerReport], direction: str) -> Group:
@@ -151,7 +151,7 @@ def _format_clock_offset(peer: JsonOf[PeerState]) -> str:
 
 
 def _format_globs(texts: list[str]) -> str:
-    """Format a peer's globs. Marks globs that can match no path, which older nodes accepted."""
+    """Format a peer's globs. Marks globs that can match no path, which older versions stored."""
     return ", ".join(
         f"{text} (which matches nothing)" if Glob.parse(text).matches_no_path else text
         for text in texts
@@ -161,9 +161,9 @@ def _format_globs(texts: list[str]) -> str:
 def _format_failed_attempts(peer: JsonOf[PeerState]) -> str | None:
     """Describe the failed connection attempts to an unreachable peer."""
     status = peer["sync_status"]
-    if peer["state"] != "disconnected" or not peer.get("enabled", True):
+    if peer["state"] != "disconnected" or not peer["enabled"]:
         return None
-    tried_at, tries = status.get("last_attempt_at"), status.get("consecutive_failures")
+    tried_at, tries = status["last_attempt_at"], status["consecutive_failures"]
     return (
         f"tried {format_count(tries, 'time')}, last {format_time_ago(tried_at)}"
         if tried_at and tries
@@ -174,9 +174,9 @@ def _format_failed_attempts(peer: JsonOf[PeerState]) -> str | None:
 def _peer_remarks(peer: JsonOf[PeerState]) -> list[str]:
     """Return the problems of a peer, and the settings of its connection."""
     error = peer["sync_status"]["last_error"]
-    errors = (peer["reason"], error, _format_failed_attempts(peer), peer.get("push_error"))
+    errors = (peer["reason"], error, _format_failed_attempts(peer), peer["push_error"])
     notes = list(dict.fromkeys(text for text in errors if text))
-    if (offered_at := peer.get("last_offer_at")) and peer["state"] != "active":
+    if (offered_at := peer["last_offer_at"]) and peer["state"] != "active":
         notes.append(f"it pushes to this node, last {format_time_ago(offered_at)}")
     return notes + describe_peer_settings(peer)
 
@@ -184,18 +184,18 @@ def _peer_remarks(peer: JsonOf[PeerState]) -> list[str]:
 def describe_peer_settings(peer: JsonOf[PeerState]) -> list[str]:
     """Return the settings of a peer connection that differ from the defaults."""
     notes: list[str] = []
-    if peer.get("direction", "both") != "both":
+    if peer["direction"] != "both":
         notes.append(f"only {peer['direction']}")
     if peer["sync_paths"]:
         notes.append("only " + _format_globs(peer["sync_paths"]))
-    if excludes := peer.get("excludes"):
+    if excludes := peer["excludes"]:
         notes.append("without " + _format_globs(excludes))
-    if start_time := peer.get("start_time"):
+    if start_time := peer["start_time"]:
         notes.append(f"skips files last written before {format_time(start_time)}")
-    if given_paths := peer.get("given_paths"):
+    if given_paths := peer["given_paths"]:
         notes.append("sends only " + _format_globs(given_paths))
-    if given_excludes := peer.get("given_excludes"):
+    if given_excludes := peer["given_excludes"]:
         notes.append("does not send " + _format_globs(given_excludes))
-    if peer.get("bandwidth_limit"):
+    if peer["bandwidth_limit"]:
         notes.append(f"at most {peer['bandwidth_limit']} KB/s")
     return notes

@@ -161,7 +161,6 @@ def _preview_purge(where: ServerPath, path: str) -> JsonOf[PurgedReply] | None:
     except CommandError as error:
         if not isinstance(error.__cause__ and error.__cause__.__cause__, NotFoundError):
             raise
-    purge.fetch_purges(where.node)  # a node that is too old for purges also says 404
     return None
 
 

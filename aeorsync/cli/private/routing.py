@@ -15,7 +15,6 @@ from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.private.layout import KDF_FILE, SUFFIX
 from aeorsync.errors import (
-    BadRequestError,
     CorruptError,
     DeniedError,
     FolderMismatchError,
@@ -31,6 +30,8 @@ if TYPE_CHECKING:
     from aeorsync.core.private.keys import FolderKey
     from aeorsync.device.folder.ledger.private_key import PrivateKey
     from aeorsync.device.folder.ledger.registry import StatusRecord
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.trash import DeletedListing
 
 
 class _StatCachingClient(BaseClient):
@@ -121,12 +122,9 @@ async def find_unlisted_private_roots(client: BaseClient, folder: str) -> set[st
         if note.has_address(client.address)
     }
     tail = f"{SUFFIX}/{KDF_FILE}"
-    query: dict[str, str | int] = {"path": folder, "limit": MAX_PAGE}
+    query: dict[str, str | int] = {"path": folder, "limit": MAX_PAGE, "name": "kdf.json"}
     with suppress(NotFoundError, DeniedError):
-        try:
-            page = await client.call("GET", "/files/deleted", query={**query, "name": "kdf.json"})
-        except BadRequestError:  # older nodes take no name
-            page = await client.call("GET", "/files/deleted", query=query)
+        page: JsonOf[DeletedListing] = await client.call("GET", "/files/deleted", query=query)
         for one in page["items"]:
             root = one["path"].removesuffix(tail)
             if root != one["path"] and not await client.exists(root):

@@ -7,7 +7,7 @@
     what it made   absent             as requested      the grant that bounds it
 
 A grant is a separate record because concurrent edits of one record keep only the stricter value.
-No key text matches a grant. An older node ignores `device`, and sees a key that may do nothing.
+No key text matches a grant.
 
 Revoking a device or a grant also ends what was made with it, unless it has `keeps_made`. Records
 that another node made in the meantime cannot be rewritten in that commit, so `effective_record`
@@ -115,7 +115,7 @@ def effective_record(
         record = replace(record, expires_at=expires_at)
     elif not record.login and (record.is_device or record.rules == NO_RIGHTS):
         grants = stored.grants(record.key_id)
-        if record.is_device or grants:  # an older node drops `device` when it changes the key
+        if record.is_device or grants:  # older nodes dropped `device` when they changed a key
             last = max((one.expires_at for one in grants), default=record.created_at)
             expires_at = min(record.expires_at, last)
             record = replace(record, device=record.key_id, expires_at=expires_at)
@@ -175,7 +175,7 @@ def _load(key_ids: Iterable[UUID | UnsetType | None], stored: StoredKeys) -> Ite
 
 
 def _spares(origin: KeyRecord, child: KeyRecord) -> bool:
-    if origin.spared is UNSET:  # an older node lists nothing when it revokes
+    if origin.spared is UNSET:  # older nodes listed nothing when they revoked
         return origin.is_revoked and not origin.keeps_made
     return child.key_id in origin.spared
 

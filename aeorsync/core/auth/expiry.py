@@ -6,7 +6,7 @@ from aeorsync.core.hlc import EARLIEST_MS
 from aeorsync.core.times import DAY_MS, MINUTE_MS
 
 NEVER_MS: Final = 32_503_680_000_000
-"""The year 3000. Older versions need a date, and Windows cannot format much later ones."""
+"""The year 3000. Records need a date, and Windows cannot format much later ones."""
 _YEAR_MS: Final = 365 * DAY_MS
 
 

@@ -6,8 +6,7 @@
 
 A public link is a key record (`core.auth.api_keys`) with one more field. It therefore replicates,
 expires, is revoked and is limited like any key. The secret is not a bearer credential: the key's
-digest comes from random bytes that nobody has, so the page is the only way in. Older nodes ignore
-the field and grant no access.
+digest comes from random bytes that nobody has, so the page is the only way in.
 
 *A link follows the file or directory, not the name.* The record holds the path and the identity of
 the shared item (`storage.access.bound_rules`). The link is suspended while the path is missing or
@@ -54,7 +53,7 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
     # Creation time of the item at the path, in ms since the Unix epoch, or `NO_ITEM`. The value is
     # 0 for a folder without its own entry, such as the root.
     thing_created: int
-    # See `BoundItem.merged`. Absent in the links of older nodes, which accept any merged folder.
+    # See `BoundItem.merged`. Absent in old links, which accept any merged folder.
     merged: tuple[int, ...] | UnsetType = UNSET
     # Hash of what the item held when it was deleted, once another item has taken its path.
     deleted_digest: str | UnsetType = UNSET

@@ -119,8 +119,7 @@ class LoginSession(JsonRecord, frozen=True, kw_only=True):
     # Digest of the previous token; None while the first one is current.
     previous: Digest | None = None
     is_revoked: bool = False  # whether the session was revoked, which cannot be undone
-    # Whether a browser holds the token. The field is omitted for other sessions, so their records
-    # are byte-identical on nodes that predate it.
+    # Whether a browser holds the token. The field is omitted for other sessions.
     in_browser: bool | UnsetType = UNSET
 
 

@@ -1,6 +1,6 @@
 """The layout of a private folder on a node. Nodes know nothing else about the format.
 
-/diary                                   the marker file, so older clients find no folder
+/diary                                   the marker file, so plain clients find no folder
 /diary.private/NAME/NAME                 encrypted files and folders
 /diary.private/.aeorsyncignore           ``*``, so clients that sync a parent folder skip it
 /diary.private/.aeorsync-private/keys/   ``kdf.json``, and a slot for each passphrase

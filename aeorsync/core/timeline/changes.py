@@ -156,7 +156,7 @@ def likely_sources(
 ) -> list[bytes]:
     """Return the keys from which a file may have come without a record, the most likely first.
 
-    The caller compares the contents. An older node only estimates the time of an arrival, which
+    The caller compares the contents. The time of an arrival without a record is an estimate, and
     may be as late as ``until_ms``, the end of that version.
     """
     ranked = []

@@ -98,7 +98,7 @@ def _role_of(
 
 
 def _published_by(metadata: NodeMetadata | None) -> Sequence[PublishedAddress]:
-    """Return the addresses of another node. An older node has only its addresses for peers."""
+    """Return the addresses of another node: those for peers, until it has published any."""
     if metadata is None:
         return ()
     if metadata.published is None:

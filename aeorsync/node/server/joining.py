@@ -160,12 +160,7 @@ class Joiner:
             with as_startup_errors():
                 may_invite = (is_host or not is_alone) and await _is_standalone(remote)
             if may_invite:
-                try:
-                    return await self._invite_standalone_node(remote, request, is_host=is_host)
-                except NotFoundError as error:  # the first release cannot join at run time
-                    if not is_alone:
-                        text = f"{address} cannot join while it is running; start it with --join"
-                        raise BadRequestError(f"{text}; nothing was changed") from error
+                return await self._invite_standalone_node(remote, request, is_host=is_host)
             merge = request.merge or (is_host and is_alone)
             join_settings = replace(self.settings, join=address, join_token=token, merge=merge)
             return await self._join_remote_cluster(join_settings, dial, remote, request)
@@ -219,7 +214,6 @@ class Joiner:
         """Ask the other node, which is standalone, to join this cluster.
 
         Raises:
-            NotFoundError: The node cannot join at run time.
             WouldMergeError: The node has its own files, and no user agreed to merge them.
         """
         now = SystemClock().now_ms() // 1000

@@ -258,8 +258,6 @@ class DataFolder:
     def mark_moved(self, place: str) -> None:
         """Durably prevent any node from starting here, because the data has been moved.
 
-        Older versions also reject a folder that has packs but no database.
-
         ``place`` is a human-readable description of the new location.
         """
         write_atomically(self.path / _MOVED, place.encode())

@@ -36,7 +36,7 @@ from aeorsync.runtime import command_lines
 JOINED: Final = LocalRecordMap("joined", RAW)
 """The `fingerprint` of the key that this node received, by the address it joined through."""
 _KEY_FINGERPRINT: Final = LocalRecord("signing key", "fingerprint", RAW)
-"""Local record by which older versions notice that the file in the data folder is missing."""
+"""Local record of the `fingerprint` of the key with which the node last ran."""
 _CLUSTER_NAMES: Final = LocalRecord("signing key", "names", TEXT)
 """Local record of the cluster's present and former names."""
 _APPROVED_KEY: Final = LocalRecord("signing key", "chosen", TEXT)

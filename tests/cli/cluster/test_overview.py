@@ -9,6 +9,7 @@ from aeorsync.cli.cluster import overview
 from aeorsync.cli.output.text import print_lines
 from aeorsync.config.settings import TargetNode
 from aeorsync.runtime.clock import SystemClock
+from tests.support.commands.peer_reply import USUAL_PEER
 from tests.support.messages import assert_mentions
 
 TARGET = TargetNode("http://alpha:1", None, None)
@@ -16,9 +17,7 @@ OLDER_NODE = {"safety": None, "attention": None, "conflict_count": 0, "more_conf
 
 
 def peer(node_id: int, **fields: Any) -> dict[str, Any]:
-    usual = {"label": None, "name": None, "address": f"http://n{node_id}:1", "state": "active"}
-    usual |= {"reason": None, "behind_since": None, "sync_status": {"last_error": None}}
-    return {"node_id": node_id, **usual, **fields}
+    return {**USUAL_PEER, "node_id": node_id, "address": f"http://n{node_id}:1", **fields}
 
 
 def member(node_id: int, **fields: Any) -> dict[str, Any]:

@@ -10,6 +10,7 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.in_process import Call
+from tests.support.commands.peer_reply import USUAL_PEER
 from tests.support.messages import assert_mentions
 
 Replies = dict[str, Any]
@@ -31,10 +32,7 @@ def entry(kind: str, text: str) -> dict[str, str]:
 @pytest.fixture
 def replies(aeorsync: Call, monkeypatch: pytest.MonkeyPatch) -> Iterator[Replies]:  # noqa: ARG001  # it resets the environment
     """The default server's reply to each path. A number is an error status."""
-    peer = {"node_id": ATTIC_ID, "name": "attic", "label": None, "address": "http://attic:1"}
-    peer |= {"state": "active", "presence": "active", "reason": None, "since": 1000}
-    peer |= {"sync_paths": None, "sync_status": {"last_error": None}, "last_sync_at": None}
-    peer |= {"clock_offset_ms": None, "round_trip_ms": None}
+    peer = {**USUAL_PEER, "node_id": ATTIC_ID, "name": "attic", "address": "http://attic:1"}
     nodes = [node(1, "nas"), node(ATTIC_ID, "attic", state="full", note="full")]
     by_path: Replies = {
         "/sync/status": {"node_id": 1, "name": "nas", "version": "0.6.0", "peers": [peer]},

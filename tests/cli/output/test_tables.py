@@ -3,18 +3,9 @@
 from rich.console import Console
 
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles, peers_table
+from tests.support.commands.peer_reply import USUAL_PEER
 
-PEER = {
-    "node_id": 7,
-    "address": "http://b:1",
-    "label": "b",
-    "state": "active",
-    "reason": None,
-    "last_sync_at": None,
-    "sync_status": {"last_error": None},
-    "clock_offset_ms": None,
-    "round_trip_ms": None,
-}
+PEER = {**USUAL_PEER, "label": "b"}
 
 
 def render_tables(*tables: object) -> str:

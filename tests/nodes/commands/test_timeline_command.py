@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync import BadRequestError, Client, NotFoundError
+from aeorsync import Client, NotFoundError
 from aeorsync.client.calls import timelines
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.config.settings import Exit
@@ -148,17 +148,12 @@ def test_the_library_lists_the_root_and_refuses_an_unknown_directory(home: Synce
             client.timeline("/never")
 
 
-def test_a_server_without_the_route_is_reported_and_the_versions_are_still_shown(
+def test_a_missing_timeline_is_reported_and_the_versions_are_still_shown(
     run: Run, home: SyncedFolder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(timelines, "url_path", lambda *_: "/versions/unknown")
-    with (
-        Client(home.node.url, home.node.key) as client,
-        pytest.raises(BadRequestError, match="too old"),
-    ):
-        client.timeline(home.remote)
+    monkeypatch.setattr(timelines, "url_path", lambda *_: "/versions/timeline/never")
     done = run("history", home.remote)
-    assert (b"current" in done.stdout, b"too old" in done.stderr) == (True, True)
+    assert (b"current" in done.stdout, b"no directory" in done.stderr) == (True, True)
 
 
 def test_details_list_who_did_what_to_which_files(node: NodeProcess, home: SyncedFolder) -> None:

@@ -47,7 +47,7 @@ class _State(msgspec.Struct, frozen=True):
 
     Attributes:
         id: The random part of the fingerprint.
-        grants: Unused, but older versions require it.
+        grants: Unused, but part of the stored format.
         origin: The other part of the fingerprint, as of the last `refresh`. It identifies
             the node, the copy of its data folder, and the key.
         since_ms: When the fingerprint last changed for the client.

@@ -226,7 +226,7 @@ def describe_linked_account(node: Node, user_id: UUID) -> tuple[RevokedItem, ...
     if link is None:
         return ()
     name = f"{link.name or 'account'} (single sign-on; unlink it in Settings)"
-    return (RevokedItem(kind="key", id=user_id, name=name),)  # older clients reject new kinds
+    return (RevokedItem(kind="key", id=user_id, name=name),)  # 0.6.0 rejects other kinds
 
 
 def _describe(node: Node, caller: Caller, key: KeyRecord) -> RevokedItem:

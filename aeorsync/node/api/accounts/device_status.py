@@ -67,7 +67,7 @@ _REASONS: Final[dict[str, str]] = {
     Cause.EXITED: "the sync client has exited",
     Cause.FINISHED: "the last sync succeeded, but no client is watching the folder",
     Cause.SILENT: "no contact: the device is off or offline, or its client has ended",
-    Cause.NO_REPORT: "no report: the folder was never synced, or by an older client",
+    Cause.NO_REPORT: "no report: the folder was never synced, or its client sends none",
     Cause.NODE_RESTARTED: "no report since this node restarted",
 }
 _REFUSAL_REASONS: Final = {

@@ -362,10 +362,10 @@ async def admit_guest(
         text = "this code is for a folder and cannot be used to join a node; on a server:"
         raise ConflictError(f"{text} aeorsync invite --node")
     if terms.is_for_node and not guest.is_node:
-        # Only browsers and older commands show this.
+        # Only browsers show this. Commands recognize the prefix.
         raise ConflictError(
-            f"{NODE_CODE_PREFIX}. Install aeorsync 0.6.0 or newer on the new server, and run "
-            "there: aeorsync accept ADDRESS CODE"
+            f"{NODE_CODE_PREFIX}. Install aeorsync on the new server, and run there: "
+            "aeorsync accept ADDRESS CODE"
         )
 
     async def create_credential() -> Admission:

@@ -99,7 +99,7 @@ class PeerStream:
     async def _receive(
         self, remote: PeerClient, body: NodeSearch, received: dict[bytes, Match]
     ) -> None:
-        """Read one stream into ``received``. An older node replies without any event."""
+        """Read one stream into ``received``."""
         request = Request(
             "POST",
             "/sync/search",

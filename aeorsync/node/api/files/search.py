@@ -252,7 +252,7 @@ async def _search_peer(
             )
             replies.append(msgspec.json.decode(found, type=SearchReply))
     except NotFoundError:
-        return "search is unavailable: it runs an older version, or its search setting is off"
+        return "search is unavailable: its search setting is off"
     except AeorError as error:
         return error.message
     except msgspec.MsgspecError:

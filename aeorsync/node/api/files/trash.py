@@ -53,12 +53,7 @@ from aeorsync.node.api.web.endpoint import (
     text_parameter,
     walk_response,
 )
-from aeorsync.node.api.web.replies import (
-    DeletedItem,
-    DeletedListing,
-    RestoredReply,
-    RestoreRequest,
-)
+from aeorsync.node.api.web.replies import RestoredReply, RestoreRequest
 from aeorsync.node.storage.changes import operations
 from aeorsync.node.storage.changes.permissions import require_create
 from aeorsync.node.storage.commit.draft import Draft
@@ -73,6 +68,7 @@ from aeorsync.node.storage.tree.private_folders import (
 )
 from aeorsync.runtime import blocking
 from aeorsync.wire.limits import MAX_PAGE
+from aeorsync.wire.trash import DeletedItem, DeletedListing
 
 _PATH_WITH_SAME_URL = paths.parse("/deleted")
 _GROUP_CURSOR = re.compile(r"([0-9]{1,18})(/.*)", re.DOTALL)  # a deletion's time and path

@@ -94,7 +94,7 @@ class SharedReply(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         title: The title that the link's creator chose.
         sender: The name of the person who made the link. Null if a guest or an API key made it,
-            or a node before 0.5.0.
+            or if it dates from before 0.5.0.
         hand_in: Whether this is an upload link, which shows no files.
         expires_at: When the link expires.
         entry_type: 2 if the path is a file, which is then the only item. 3 for a folder.

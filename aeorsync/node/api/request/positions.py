@@ -126,7 +126,7 @@ class FeedPositions:
     def _decrypt(self, purpose: bytes, text: str) -> bytes | None:
         if not text or len(text) > _MAX_TEXT_LENGTH:
             return None
-        # Older nodes issue all positions for the whole tree.
+        # Clients have stored positions that older nodes issued for the whole tree.
         for digest in (self._rules_digest, self.access.digest):
             with suppress(ValueError, InvalidTag):
                 padded = AESSIV(self._key()).decrypt(bytes.fromhex(text), [purpose, digest])

@@ -206,7 +206,7 @@ def _reader_filter(call: Call, request: DiffRequest) -> ReaderFilter:
     if max(len(request.paths or ()), len(excludes or ())) > limits.MAX_FILTERS:
         raise BadRequestError(f"there are more than {limits.MAX_FILTERS} paths")
     is_peer = call.caller.is_peer
-    # Nodes send globs that another node has checked already, perhaps by older rules.
+    # Nodes send globs that another node has checked already, perhaps by the rules of its time.
     validate = tuple if call.is_from_node else validate_peer_globs
     wanted = Filter.parse(validate(request.paths or ()), validate(excludes or ()))
     if not (is_peer or call.caller.is_root):

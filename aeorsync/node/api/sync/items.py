@@ -70,7 +70,6 @@ class _Copy(NamedTuple):
 
     to: TreePath
     original: Reference
-    is_guess: bool
 
 
 @routes.add(
@@ -147,25 +146,19 @@ async def move_item(call: Call) -> Json[MoveItemReply]:
     revisions=Revisions.CURRENT,
 )
 async def announce_copies(call: Call) -> Json[CopiesReply]:
-    """Extend the denials of files and folders to the paths at which they will be uploaded.
-
-    Synced folders used this up to version 0.5.0.
-    """
+    """Extend the denials of files and folders to the paths at which they will be uploaded."""
     permissions.require_login(call)
     request = await call.body(CopiesRequest, limits.MAX_BLOBS_JSON)
     _check_count(request.items)
     copies = await blocking.run(_permitted_copies, call.caller.access, request)
 
     def operation(draft: Draft) -> None:
-        # A guess inherits fewer denials than a certain copy, so the two need separate batches.
-        batches: dict[bool, dict[TreePath, list[TreePath]]] = {}
+        strays: dict[TreePath, list[TreePath]] = {}
         for copy in copies:
-            batch = batches.setdefault(copy.is_guess, {})
-            original_paths = batch.setdefault(copy.to, [])
+            original_paths = strays.setdefault(copy.to, [])
             original_paths.append(copy.original.path)
             original_paths.extend(later.path for later in items.destinations(draft, copy.original))
-        for is_guess, batch in batches.items():
-            call.node.accounts.bindings.deny_strays(draft, batch, is_guess=is_guess)
+        call.node.accounts.bindings.deny_strays(draft, strays)
 
     return await call.commit_to_tree(operation, lambda _: json_response(CopiesReply(len(copies))))
 
@@ -245,7 +238,7 @@ def _permitted_copies(access: rules.Access, request: CopiesRequest) -> list[_Cop
         to = paths.parse(copy.to)
         original = Reference(paths.parse(copy.path), copy.created)
         if to != paths.ROOT and _may_see(access, original.path) and access.may(to, Op.CREATE):
-            permitted.append(_Copy(to, original, copy.is_guess))
+            permitted.append(_Copy(to, original))
     return permitted
 
 

@@ -9,8 +9,8 @@ This module decides when a record changes. The rules in italics are those of the
                                                            commit that brings it there
     access is checked           suspended rules are left   *a suspension is derived*
                                 out
-    this node changes an item   the same commit stores     older nodes know only globs, and some
-                                the record                 steps need the tree from before
+    this node changes an item   the same commit stores     some steps need the tree from before
+                                the record
     a peer's changes arrive     no move is stored          the peer has stored it, and two writers
                                                            would overwrite each other's records
     a write has crossed a move  the item that took the     *grant needs both*: the write was not
@@ -240,17 +240,11 @@ class Bindings:
         if self.depends_on(to_key(path)):
             file_identity.set_identity(draft, path, file_identity.new_identity(draft, path))
 
-    def deny_strays(
-        self,
-        draft: Draft,
-        strays: Mapping[TreePath, Collection[TreePath]],
-        *,
-        is_guess: bool = False,
-    ) -> None:
+    def deny_strays(self, draft: Draft, strays: Mapping[TreePath, Collection[TreePath]]) -> None:
         """Extend denials to the second paths of items; see `bound_rules.deny_strays`."""
 
         def deny(rules: RuleList) -> RuleList:
-            return bound_rules.deny_strays(rules, strays, is_guess=is_guess)
+            return bound_rules.deny_strays(rules, strays)
 
         self._change_rules(self._keys.edit(draft), deny)
         self._change_rules(self._users.edit(draft), deny)

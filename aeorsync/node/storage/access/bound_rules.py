@@ -304,13 +304,8 @@ def _directory_of_vacant(
     return None
 
 
-def deny_strays(
-    rules: RuleList, strays: Mapping[TreePath, Collection[TreePath]], *, is_guess: bool = False
-) -> RuleList:
-    """Deny each path whose item also has a denied one. ``strays`` has those other paths.
-
-    For a guess, it is not enough that a directory above them is denied.
-    """
+def deny_strays(rules: RuleList, strays: Mapping[TreePath, Collection[TreePath]]) -> RuleList:
+    """Deny each path whose item also has a denied one. ``strays`` has those other paths."""
     denied = {TreePath(item.path) for item in list_denials(rules)}
     added = list[KeyRule]()
 
@@ -318,8 +313,6 @@ def deny_strays(
         return not denied.isdisjoint((path, *ancestors(path)))
 
     for stray in sorted(strays) if denied else ():
-        if is_guess and denied.isdisjoint(strays[stray]):
-            continue
         if any(map(is_denied, strays[stray])) and not is_denied(stray):
             denied.add(stray)
             added += denial_rules(BoundItem(stray))

@@ -1,8 +1,8 @@
 """Marks the denials whose items a client has reported as vanished, and removes those marks.
 
 A *mark* is a second denial of the path, bound to an item that does not exist. It is therefore a
-lost denial, also for older nodes, and suspends its list. The first denial goes on following its
-item. The details of a mark are in fields that older nodes keep, and do not use for a denial:
+lost denial, and suspends its list. The first denial goes on following its item. The details of a
+mark are in fields that a denial does not use otherwise:
 
     `BoundItem.history_since`   the first report, from which the owner must review the uploads
     `BoundItem.bound_at`        the last report, so that a resume cannot overlook a later one

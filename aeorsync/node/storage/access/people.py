@@ -261,7 +261,7 @@ class People:
         known = lookup.all_effective()
         of_person = [key for key in known if key.user_id == own.user_id]
         logins = {key.key_id for key in of_person if key.login}
-        # Older nodes delete the record of a retired login.
+        # Older nodes deleted the record of a retired login.
         deleted = {key.ends_with for key in of_person if key.ends_with}
         deleted -= {key.key_id for key in known}
         others = (logins | deleted) - {own.key_id}

@@ -53,7 +53,7 @@ type NewVersion = tuple[bytes, Dot, ArrivalTime | None]
 def default_arrival(version: Version, *, is_deletion: bool) -> int:
     """Return the arrival time of a version that has no record.
 
-    For a deletion, return the arrival time of the deleted version. Older nodes write no records,
+    For a deletion, return the arrival time of the deleted version. Older nodes wrote no records,
     so the result is an estimate for their deletions.
     """
     if not is_deletion:

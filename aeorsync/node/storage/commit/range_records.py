@@ -1,7 +1,7 @@
 """The layout of records that describe a range of versions in one directory.
 
 A record is always a tombstone, so it replicates and expires like any deletion. It is stored under
-``forks/`` because older nodes retain entries there without reading them:
+``forks/``:
 
     /.aeordb-system/forks/settled/<directory>/<kind>.<incarnation>-<last n>
 

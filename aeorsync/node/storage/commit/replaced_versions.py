@@ -6,15 +6,13 @@ and where the version was written:
     /.aeordb-system/forks/replaced/<path>/<stamp>.<node>.<id of the version>[.deleted]
 
 Past versions are stored under ``forks/`` because peer filters exclude anything there along with
-the path that it belongs to, even on nodes that predate version history, whereas the rest of the
-system namespace is sent to every peer.
+the path that it belongs to, whereas the rest of the system namespace is sent to every peer.
 
 The tombstone replicates like any deletion, and garbage collection preserves its chunks. The node
 that writes the newer version writes the tombstone in the same commit. If that node never had the
-replaced version, or predates version history, the nodes that receive the change within an hour
-write the tombstone. Each node removes it independently once newer versions cover its period
-(`core.thinning`). The tombstone cannot resurrect a deleted file, so no node has to wait for the
-others.
+replaced version, the nodes that receive the change within an hour write the tombstone. Each node
+removes it independently once newer versions cover its period (`core.thinning`). The tombstone
+cannot resurrect a deleted file, so no node has to wait for the others.
 
 A deleted file has its tombstone at its own path. When something new is written there, that
 tombstone moves here and is marked ``deleted``. Directories are retained in the same way, but only

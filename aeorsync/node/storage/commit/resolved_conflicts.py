@@ -26,14 +26,12 @@ name:
 
 These records therefore replicate and expire like any deletion (`cluster.members.tombstones`).
 Garbage collection preserves their chunks, and the live tree does not contain them. They are stored
-under ``forks/`` because nodes that predate this feature handle them correctly there: the filters
-of a peer connection exclude a record if they exclude its path, and clients can still read the
-chunks that it shares with files. (Nodes that know only ``given-up`` never send ``settled`` over a
-filtered connection.)
+under ``forks/`` because the filters of a peer connection exclude a record there if they exclude
+its path, and clients can still read the chunks that it shares with files.
 
 The draft writes the tombstones in the commit that resolves the conflict (`storage.commit.draft`).
-A node also writes them when it receives a resolved conflict without them, which means that an
-older node resolved the conflict. All nodes use the same names.
+A node also writes them when it receives a resolved conflict without them, as older nodes stored
+it. All nodes use the same names.
 """
 
 import re

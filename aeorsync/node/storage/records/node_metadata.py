@@ -6,10 +6,10 @@
 
 Each node writes only its own record. It does so before its first exchange with another node, and
 whenever the metadata changes. The record replicates like an ordinary file, so every node has the
-metadata of all other nodes, including offline nodes. Nodes of the first release have no record.
+metadata of all other nodes, including offline nodes.
 
 ``addresses`` is for peers, and keeps earlier addresses. ``published`` is for clients, and has only
-the current ones. Nodes without ``GET /addresses`` do not write it, and ignore it when they read.
+the current ones. It is absent until the node has published its addresses.
 """
 
 import re
@@ -62,7 +62,7 @@ class NodeMetadata(msgspec.Struct, frozen=True, omit_defaults=True):
     linked: tuple[int, ...] = ()  # ids of nodes it was ever explicitly connected to
     # Ids of nodes to which it has a filtered or one-way peer connection.
     limited: tuple[int, ...] = ()
-    # The addresses for clients; None if the node is too old to publish them.
+    # The addresses for clients; None until the node has published them.
     published: tuple[PublishedAddress, ...] | None = None
     signed_node_key: bytes = b""  # see `cluster.rotation.pins`
     max_file_size: int = 0  # the largest file that it accepts; 0 if the node is too old to say

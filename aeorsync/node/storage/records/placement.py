@@ -7,7 +7,7 @@ Only mesh nodes are holders. Other nodes fetch everything, as if there were no l
 is leaving stores nothing for the cluster.
 
 A *stand-in* stores the files of a full holder too, but is no holder. Nodes learn of a full disk at
-different times, and older nodes never do, so no node may rely on another one's standing in:
+different times, so no node may rely on another one's standing in:
 
     the full node      keeps its files, and keeps trying to fetch the others; it therefore counts
                        as full until it has room for all of them

@@ -4,12 +4,11 @@
     /.aeordb-system/purges/<id>.<node id>   text: that node's remaining work, if any
 
 The version of the purge record identifies who purged the path, when, and on which node. Each node
-writes only its own status record. A node without a status record is offline, or runs a version
-that predates purges. Both records are kept, because a node may return after months. A peer
-connection's filter passes the purge record if it passes the path or anything below it.
+writes only its own status record. A node without a status record has not received the purge
+yet. Both records are kept, because a node may return after months. A peer connection's filter
+passes the purge record if it passes the path or anything below it.
 
-The record of a purge of old versions is a map. Nodes before 0.2.0 skip a record that
-they cannot read as a vector. They remove nothing and never report completion.
+The record of a purge of old versions is a map.
 
 A purge of a folder can reach a node that has files in that folder which the purging node never
 saw. The purge's vector may cover their versions, because a node uses one counter for its writes in

@@ -5,8 +5,8 @@
 Records replicate like ordinary files and are permanent. Nodes that revoke the same certificate
 concurrently write the same record. `core.auth.serials` describes what a revocation covers.
 
-A node identifies its certificate in each request. A node that has no certificate, or runs an older
-version, is rejected if any of its certificates was revoked.
+A node identifies its certificate in each request. A node that has no certificate is rejected if
+any of its certificates was revoked.
 """
 
 import re

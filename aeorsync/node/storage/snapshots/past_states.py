@@ -17,7 +17,7 @@ The first rule that applies to the timeline of a path (`storage.snapshots.timeli
 Three more rules add what no timeline at the path shows:
 
     only in a snapshot   that version                            the deletion's record has expired
-    unrecorded move      as if the move had been recorded        older nodes record no arrivals
+    unrecorded move      as if the move had been recorded        older nodes recorded none
     moved here later     the state at the item's former path     history is shown at the new path,
                                                                  but *history follows the reader*
 
@@ -233,7 +233,7 @@ def _find_snapshot_only_files(
 def _detect_unrecorded_moves(
     view: View, subtree: _SubtreeState, deleted: Mapping[bytes, Version], when_ms: int
 ) -> None:
-    """Detect files that were moved by older nodes, which do not record arrivals.
+    """Detect files that were moved by older nodes, which did not record arrivals.
 
     ``subtree`` holds the states without move detection and is updated in place. ``deleted`` holds
     the last version of each deleted file that appears to have existed at that time.

@@ -1,6 +1,6 @@
 """Finds the moves that left no record, by the rule `core.timeline.changes.likely_sources`.
 
-Older nodes and clients store a move only as a deletion and a new file. These functions are
+Older nodes and clients stored a move only as a deletion and a new file. These functions are
 blocking and read all tombstones.
 """
 

@@ -76,7 +76,7 @@ class Whereabouts:
         move = self.departure(path, tombstone.created)
         if move is not None and move.stamp > tombstone.stamp:
             return move
-        # Older nodes write no forwarding records, and a save records its move as a copy. The move
+        # Older nodes wrote no forwarding records, and a save records its move as a copy. The move
         # record of the path, or of a directory above it, may still show the move.
         if not self._may_have_move_record(path):
             return None

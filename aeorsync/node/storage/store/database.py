@@ -18,7 +18,7 @@ from aeorsync.system import files
 
 SCHEMA_VERSION = 3
 CLONES_VERSION = 4
-"""The same schema, once a pack may hold a clone record, which older versions cannot handle."""
+"""The same schema, once a pack may hold a clone record, which version 3 does not allow."""
 _PAGE_SIZE = 8192
 _BUSY_MS = 10_000
 _TRANSIENT_ERRORS: Final = {

@@ -25,7 +25,7 @@ MOVING_FROM: Final = LocalRecord(MOVE, "from", TEXT)
 MOVED_TO: Final = LocalRecord(MOVE, "to", TEXT)
 ARRIVED: Final = LocalRecord(MOVE, "arrived", msgpack_encoding(Head))
 BACKUP_GUARD: Final = "the folder that aeorsync backup restore makes from this backup"
-"""`MOVED_TO` of a backup. It stops older versions, which do not know the marker file."""
+"""`MOVED_TO` of a backup. It identifies a backup whose marker file is lost."""
 
 
 class MovableStoreState(msgspec.Struct, frozen=True):

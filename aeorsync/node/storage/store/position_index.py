@@ -3,7 +3,7 @@
     chunk_positions    one row for each row of `chunks`, ordered by pack and offset
     chunk_totals       one row with the number of chunks and their stored bytes
 
-Triggers maintain both tables, so they stay correct while an older aeorsync writes the database.
+Triggers maintain both tables, so they stay correct whichever statement writes `chunks`.
 
 The positions are a table rather than an SQL index. With an index, SQLite refuses to delete a row
 that has a flipped bit, and the integrity check of every backup needs a random read for each chunk.

@@ -5,7 +5,7 @@ A *reference* names one item permanently: a path that it had, and its identity a
 
     /.aeordb-system/forks/settled/<old path>/<identity, hex>/moved.to
 
-It has the form of the records in `move_records`, so older nodes replicate it, and it expires like
+It has the form of the records in `move_records`, so it replicates and expires like
 a deletion. Two more fields are used. ``base`` is the content hash of a moved file. ``executable``
 marks a *copy*: the content went to the target, but the item did not. Only denials follow a copy.
 """

@@ -3,9 +3,9 @@
     /.aeordb-system/forks/settled/<old path>/moved.to      a symlink to the new path
     /.aeordb-system/forks/settled/<new path>/moved.from    a symlink to the old path
 
-Both records are always tombstones, so they replicate and expire like any deletion, and older nodes
-retain them without reading them. ``created`` holds the identity at the old path, and ``mtime``
-holds the identity at the new path (`storage.changes.file_identity`).
+Both records are always tombstones, so they replicate and expire like any deletion. ``created``
+holds the identity at the old path, and ``mtime`` holds the identity at the new path
+(`storage.changes.file_identity`).
 
 These records serve the history of a path. To find an item, use `storage.tree.items`.
 

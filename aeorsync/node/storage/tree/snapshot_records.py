@@ -13,8 +13,8 @@ any other file:
 `storage.commit.resolved_conflicts` and `storage.commit.replaced_versions` describe the last three.
 
 Past versions are not forks, but are stored under ``forks/`` because peer filters exclude anything
-there along with the path that it belongs to, even on nodes that predate version history, whereas
-the rest of the system namespace is sent to every peer.
+there along with the path that it belongs to, whereas the rest of the system namespace is sent to
+every peer.
 
 Ids are random, so two nodes that use the same name concurrently create two records, and both are
 kept.
