@@ -40,6 +40,7 @@ SHELLS = {
 }
 SPECIAL = {"\\": r"\e", "-": r"\-", "'": r"\(aq", "`": r"\(ga", "^": r"\(ha", "~": r"\(ti"}
 WIDTH = 72
+OTHER_SYSTEMS_TITLE = f".SH {help_text.OTHER_SYSTEMS.upper()}"
 
 # Typer does not export the classes of its commands and of their contexts.
 type Command = Any
@@ -83,7 +84,8 @@ def pages(version: str) -> Iterator[tuple[str, str]]:
     names = context.command.list_commands(context)
     commands = [context.command.commands[name] for name in names]
     shown = [one for one in commands if not one.hidden]
-    yield "aeorsync", "\n".join([*head(context, version), *overview(shown), *exits()])
+    all_commands = [*overview(shown), *examples(context.command.epilog, ".PP")]
+    yield "aeorsync", "\n".join([*head(context, version), *all_commands, *exits()])
     for one in shown:
         own = context_of(one, one.name, context)
         lines = [*head(own, version), *below(own), *examples(own.command.epilog, ".SH EXAMPLES")]
@@ -108,6 +110,7 @@ def head(context: Context, version: str) -> Iterator[str]:
     yield plain(" ".join(help_text.usage_pieces(command, context)))
     yield from (".SH DESCRIPTION", *paragraphs(command.help))
     yield from listed(".SH OPTIONS", [*arguments(context), *options(context)])
+    yield from listed(OTHER_SYSTEMS_TITLE, options(context, help_text.OTHER_SYSTEMS))
 
 
 def overview(commands: Iterable[Any]) -> Iterator[str]:
@@ -134,10 +137,14 @@ def below(context: Context) -> Iterator[str]:
     """Yield the commands of a group; options that all of them have are told once."""
     group, found = context.command, list(leaves(context))
     shared = set.intersection(*(set(options(one)) for one in found)) if found else set()
-    for n, one in enumerate(found):
-        if n == 0:
-            yield ".SH COMMANDS"
+    last_title = None
+    for one in found:
         name = one.command_path.removeprefix(context.command_path).strip()
+        panel = group.commands[name.split()[0]].rich_help_panel
+        title = OTHER_SYSTEMS_TITLE if panel == help_text.OTHER_SYSTEMS else ".SH COMMANDS"
+        if title != last_title:
+            last_title = title
+            yield title
         yield f".SS {plain(name)} {plain(' '.join(help_text.usage_pieces(one.command, one)))}"
         yield from paragraphs(one.command.help)
         own = [row for row in options(one) if row not in shared]
@@ -167,13 +174,13 @@ def arguments(context: Context) -> list[tuple[str, str]]:
     ]
 
 
-def options(context: Context) -> list[tuple[str, str]]:
-    """Return the options of a command, each with its help."""
+def options(context: Context, panel: str | None = None) -> list[tuple[str, str]]:
+    """Return the options in one group of a command's help, each with its help."""
     shown = [one for one in context.command.get_params(context) if not one.hidden]
     return [
         (help_text.format_flags(one), help_text.parameter_help(one))
         for one in shown
-        if one.param_type_name == "option" and one.name != "help"
+        if one.param_type_name == "option" and one.name != "help" and one.rich_help_panel == panel
     ]
 
 

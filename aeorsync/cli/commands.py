@@ -116,14 +116,14 @@ class Commands(typer.Typer):
         return declared
 
     def group(
-        self, name: str, epilog: str | None = None
+        self, name: str, epilog: str | None = None, *, rich_help_panel: str | None = None
     ) -> Callable[[Callable[[], None]], Commands]:
         """Declare a group of commands, whose help is the docstring of a function."""
 
         def declared(function: Callable[[], None]) -> Commands:
             group = Commands(no_args_is_help=True)
             group.callback()(function)
-            self.add_typer(group, name=name, epilog=epilog)
+            self.add_typer(group, name=name, epilog=epilog, rich_help_panel=rich_help_panel)
             return group
 
         return declared

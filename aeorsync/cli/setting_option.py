@@ -8,10 +8,13 @@ from typing import Annotated, Any, Final
 import typer
 
 from aeorsync.cli.commands import option
+from aeorsync.cli.output.help_text import OTHER_SYSTEMS
 from aeorsync.config.settings import SETTINGS
 
 DataFolderOption = Annotated[Path, option("-D --database FOLDER", "The data folder.")]
 """A required data folder, for commands that must never fall back to the default."""
+OTHER_SYSTEMS_SETTINGS: Final = frozenset({"cluster_port", "cluster_token", "admin_token"})
+"""The settings that only dnsplane's nodes need."""
 _SETTINGS: Final = {setting.name: setting for setting in SETTINGS}
 
 
@@ -24,6 +27,7 @@ def setting_option(name: str) -> Any:  # noqa: ANN401  # typer.Option also retur
         metavar=setting.metavar,
         help=f"{setting.help} ({setting.env}{default})",
         show_default=False,
+        rich_help_panel=OTHER_SYSTEMS if name in OTHER_SYSTEMS_SETTINGS else None,
     )
 
 

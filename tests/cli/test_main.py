@@ -1,5 +1,6 @@
 """`aeorsync start` with a mock server: settings, exit codes and errors."""
 
+import re
 import runpy
 import sys
 from pathlib import Path
@@ -171,10 +172,34 @@ def test_a_bug_shows_its_traceback_in_debug_mode(
 def test_the_help_fits_one_screen_and_help_all_lists_every_command() -> None:
     lines = CliRunner().invoke(app, ["--help"]).output.splitlines()
     assert (lines[0], len(lines) <= 24, max(map(len, lines)) <= 80) == ("Start here:", True, True)
-    assert {"backup", "status"} <= {line.split()[0] for line in lines if line}
+    assert {"backup", "status", "users", "cluster", "notify"} <= {
+        line.split()[0] for line in lines
+    }
     listed = CliRunner().invoke(app, ["help", "all"]).output.split()
     commands = typer.main.get_group(app).commands
     assert [name for name in commands if not commands[name].hidden and name not in listed] == []
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        ("help all", ["trigger"]),
+        ("cluster --help", ["pull", "peer", "push"]),
+        ("start --help", ["--cluster-port", "--cluster-token", "--admin-token"]),
+    ],
+)
+def test_what_exists_for_other_systems_is_the_last_group_of_the_help(
+    arguments: str, expected: list[str]
+) -> None:
+    output = CliRunner().invoke(app, arguments.split()).output
+    before, _, after = output.partition("\nFor compatibility with other systems:\n")
+    group, _, epilog = after.partition("\n\n")
+    row_name = re.compile(r"^  (\S+)", re.MULTILINE)
+    assert row_name.findall(group) == expected
+    assert set(row_name.findall(before)).isdisjoint(expected)
+    assert set(row_name.findall(epilog)) <= {"aeorsync"}  # only examples follow
+    help_all = " ".join(CliRunner().invoke(app, ["help", "all"]).output.split())
+    assert_mentions(help_all.partition("other systems:")[2], *expected)
 
 
 def test_the_help_names_every_flag_and_variable_and_gives_examples() -> None:

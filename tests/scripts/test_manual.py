@@ -41,6 +41,25 @@ def test_the_page_of_a_command_has_all_its_flags(share: Path, name: str) -> None
                 assert re.search(rf"^\.B .*{flag}\b", text, re.MULTILINE)
 
 
+@pytest.mark.parametrize(
+    ("name", "usual", "for_others"),
+    [
+        ("aeorsync", "aeorsync-emergency-reset", "aeorsync-trigger"),
+        ("aeorsync-cluster", ".SS leave", ".SS peer set-role"),
+        ("aeorsync-start", "--config FILE", "--cluster-port PORT"),
+    ],
+)
+def test_what_exists_for_other_systems_has_a_section_of_its_own(
+    share: Path, name: str, usual: str, for_others: str
+) -> None:
+    title = re.compile(
+        r"^\.S[HS] For compatibility with other systems$", re.MULTILINE | re.IGNORECASE
+    )
+    before, after = title.split(page(share, name))
+    assert (usual in before, usual in after) == (True, False)
+    assert (for_others in before, for_others in after) == (False, True)
+
+
 def test_main_man_page_references_all_other_pages(share: Path) -> None:
     named = set(re.findall(r"^\.BR (\S+) \(1\)", page(share, "aeorsync"), re.MULTILINE))
     written = {path.stem for path in (share / "man/man1").iterdir()}

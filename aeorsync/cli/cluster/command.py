@@ -23,6 +23,7 @@ from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.living_node import at_living_node
 from aeorsync.cli.node_requests import escape_json, print_response
 from aeorsync.cli.output.confirm import YesOption, ask_yes_no, confirm
+from aeorsync.cli.output.help_text import OTHER_SYSTEMS
 from aeorsync.cli.output.text import make_console, printable_text
 from aeorsync.cli.printing import print_warning
 from aeorsync.cli.server_options import RequestOptions
@@ -80,12 +81,12 @@ def cluster() -> None:
     """Show and manage the nodes of a cluster."""
 
 
-@cluster.group("peer")
+@cluster.group("peer", rich_help_panel=OTHER_SYSTEMS)
 def peer() -> None:
     """Connect nodes and set their roles."""
 
 
-@cluster.group("push")
+@cluster.group("push", rich_help_panel=OTHER_SYSTEMS)
 def push() -> None:
     """Push changes or configuration to other nodes."""
 
@@ -345,7 +346,11 @@ def _render_node_info(status: JsonOf[StatusReply], address: str) -> list[Rendera
     ]
 
 
-cluster.command("pull", help="Pull changes from peers now, like aeorsync peers pull.")(peers.pull)
+cluster.command(
+    "pull",
+    help="Pull changes from peers now, like aeorsync peers pull.",
+    rich_help_panel=OTHER_SYSTEMS,
+)(peers.pull)
 
 
 cluster.command("sync", hidden=True)(peers.pull)
