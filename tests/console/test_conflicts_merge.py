@@ -30,7 +30,7 @@ def sample_text(*changed: int, end: str = "\n", last: bool = True) -> str:
     return end.join(lines) + end * last
 
 
-@pytest.mark.parametrize("charset", ["utf-8", "utf-8-sig", "cp1252", "utf-16", "utf-16-le"])
+@pytest.mark.parametrize("charset", ["utf-8", "utf-8-sig", "cp1252", "utf-16"])
 def test_merge_preserves_encoding_and_line_endings(page: Page, charset: str) -> None:
     for end, last in product(("\n", "\r\n", "\r"), (True, False)):
         base, left, right, both = (
@@ -38,6 +38,14 @@ def test_merge_preserves_encoding_and_line_endings(page: Page, charset: str) -> 
             for changed in ((), (0,), (3,), (0, 3))
         )
         assert merge_in_browser(page, base, left, right) == both
+
+
+def test_utf_16_without_a_mark_is_not_compared_as_text(page: Page) -> None:
+    script = """async (bytes) => {
+      const { bytesToText } = await import("/console/js/conflicts/encodings.js");
+      return bytesToText(Uint8Array.from(bytes));
+    }"""
+    assert page.evaluate(script, list(sample_text().encode("utf-16-le"))) is None
 
 
 def test_merge_keeps_an_encoding_and_line_ending_change_made_on_one_side(page: Page) -> None:

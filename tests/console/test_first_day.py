@@ -218,7 +218,7 @@ def test_folder_with_more_files_than_were_counted_shows_a_minimum_and_no_date(pa
     expect(row.locator(".changed, .size")).to_have_text(["", "> 17 bytes"])
 
 
-def test_node_without_summaries_still_lists_folders(
+def test_folders_are_listed_when_their_summaries_fail(
     page: Page, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("404")

@@ -8,7 +8,7 @@ import { currentSession } from "./session.js";
 
 /** @param {AbortSignal} signal @param {HTMLElement} container */
 export async function offerAccount(signal, container) {
-  if (currentSession().person?.name || !currentSession().key_id) return;
+  if (currentSession().person.name || !currentSession().key_id) return;
   /** @type {{items: import("./api-types.js").Person[]}} */
   const { items } = await getJson("/auth/people", signal);
   if (items.some((person) => person.is_admin)) return;

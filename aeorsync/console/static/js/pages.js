@@ -53,7 +53,7 @@ export const availablePages = () => Object.entries(PAGES).filter(([, page]) => p
 /** Returns the page for a name in an address, which may be that of an earlier version. @param {string} name */
 export function resolvePage(name) {
   const allowed = availablePages().map(([page]) => page);
-  const startPage = currentSession().person?.name ? "home" : "server";
+  const startPage = currentSession().person.name ? "home" : "server";
   const candidates = name === "access" ? ["keys", "sharing"] : [name || startPage];
   return candidates.find((page) => allowed.includes(page)) ?? allowed[0];
 }

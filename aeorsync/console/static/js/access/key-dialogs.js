@@ -3,15 +3,12 @@ import { limitAccess } from "../parts/access-changes.js";
 import { getJson, patchJson, postJson } from "../parts/api.js";
 import { formField, openFormDialog, trimmedField } from "../parts/dialogs.js";
 import { checkboxField, checkboxInput, h, selectOption, selectOptions, twoColumns } from "../parts/dom.js";
-import { formatDate } from "../parts/formatting.js";
+import { NEVER_MS, formatDate } from "../parts/formatting.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { currentSession, isAdministrator } from "../session.js";
 import { showNewKey } from "./new-key.js";
 import { ruleBuilder, ruleEditor } from "./rule-builder.js";
-
-/** The expiry of a key that lasts until it is revoked. */
-export const NEVER_MS = Date.UTC(3000, 0);
 
 /** @typedef {import("../api-types.js").ApiKey} ApiKey */
 
@@ -73,7 +70,7 @@ export async function openNewKeyDialog(onCreated, userId) {
     const owner = user.selectedOptions[0]?.textContent ?? "";
     const isNew = user.value === NEW_USER_OPTION;
     usernameField.hidden = name.disabled = !isNew;
-    const needsRules = isNew || (owner === "root" && !!currentSession().person?.login); // only a root key can create another
+    const needsRules = isNew || (owner === "root" && !!currentSession().person.login); // only a root key can create another
     if (needsRules) fullAccess.checked = false;
     fullAccessLabel.textContent =
       owner === "root"

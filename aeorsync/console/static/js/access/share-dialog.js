@@ -25,7 +25,7 @@ const isDesktopPage = () => "desktop" in document.documentElement.dataset;
 const pathLabel = (path) => (path === "/" ? t`all files` : `“${fileName(path)}”`);
 
 /** Whether the user may choose the people who have a path. @param {string} path */
-const isOwned = (path) => !!currentSession().person?.owned.some((folder) => isWithin(path, folder));
+const isOwned = (path) => !!currentSession().person.owned.some((folder) => isWithin(path, folder));
 
 /** Finds a name that begins with a text only if accents are ignored. The browser suggests the others. @param {string} typed @param {string[]} names */
 function findAccentedName(typed, names) {
@@ -36,11 +36,11 @@ function findAccentedName(typed, names) {
 /** @param {Pick<import("../api-types.js").Entry, "path" | "name" | "entry_type">} [entry] without it, the dialog asks for a folder */
 export async function openShareDialog(entry) {
   const page = location.hash;
-  const mayListPeople = !!currentSession().person?.owned.length && !isDesktopPage();
+  const mayListPeople = !!currentSession().person.owned.length && !isDesktopPage();
   /** @type {[{items: Person[]}, HTMLElement | undefined]} */
   const [{ items: people }, byLink] = await Promise.all([mayListPeople ? getJson("/auth/people") : { items: [] }, entry && linkForm(entry)]);
   if (location.hash !== page) return;
-  const others = people.filter(({ name, is_active: isActive }) => isActive && name !== currentSession().person?.name);
+  const others = people.filter(({ name, is_active: isActive }) => isActive && name !== currentSession().person.name);
   const withPerson = personForm(entry, others);
   const options = { wide: true, onclose: withPerson.stop };
   if (!entry || !byLink) return void openDialog(t`Share a folder with a person`, () => [withPerson.element], options);

@@ -25,7 +25,6 @@ const ROLE_LABELS = /** @type {Record<string, string>} */ ({
   replica: t`replica only`,
   "read-only": t`rejects local writes`,
   filtered: t`syncs only some changes`,
-  outdated: t`runs an older version`,
 });
 
 /** @param {AbortSignal} signal */

@@ -17,7 +17,7 @@ export async function show(main, { path: secret }, signal) {
   /** @type {{name: string, address: string, is_home: boolean} | null} */
   const app = await getJson(url, signal).catch(nullIfNotFound);
   if (!app) return showResult(t`This request has expired or was already approved. Start again in the app.`);
-  const isPerson = currentSession().person?.login === "person";
+  const isPerson = currentSession().person.login === "person";
   const choice = folderChoice();
   const folderArea = h("div", { class: "stack" }, !isPerson && choice.element);
   /** @param {string} label @param {HTMLElement[]} parts */

@@ -29,7 +29,7 @@ export function show(main, _, signal) {
   });
   const addresses = isMember() ? null : addressesSection(signal);
   const { person } = currentSession();
-  const addDevice = () => (person?.login === "person" && person.name ? openSignInCodeDialog(person.name, refresh) : openAddDeviceDialog(refresh));
+  const addDevice = () => (person.login === "person" && person.name ? openSignInCodeDialog(person.name, refresh) : openAddDeviceDialog(refresh));
   replaceContent(
     main,
     pageHeading(

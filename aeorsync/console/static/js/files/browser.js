@@ -300,7 +300,7 @@ function emptyFolderView(path, snapshot, canAdd) {
   if (snapshot) return emptyState("files", t`This folder is empty`, t`This folder was empty at that time.`, hiddenNote);
   if (!canAdd) return emptyState("files", t`This folder is empty`, t`You cannot add files to this folder.`, hiddenNote);
   const canDrop = matchMedia("(hover: hover)").matches;
-  const hasShares = path === ownFolder() && !!currentSession().person?.shared?.length;
+  const hasShares = path === ownFolder() && !!currentSession().person.shared?.length;
   return emptyState(
     "files",
     t`This folder is empty`,

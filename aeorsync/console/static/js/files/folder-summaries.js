@@ -16,7 +16,7 @@ const SAMPLED_FILES = 30;
 const REFRESH_DELAY_FACTOR = 4;
 
 /**
- * Returns null if the request fails, as it does on an older node. The console works without summaries.
+ * Returns null if the request fails. The console works without summaries.
  *
  * @param {string} path @param {{limit: number, snapshot?: string | null, signal: AbortSignal}} options
  * @returns {Promise<FolderSummary | null>}

@@ -7,11 +7,11 @@ import { currentSession, isMember } from "../session.js";
 /** The titles of the three pages that `placeOf` can return. */
 export const PLACE_TITLES = { home: t`My files`, shared: t`Shared with me`, files: t`All files` };
 
-export const ownFolder = () => currentSession().person?.folder;
+export const ownFolder = () => currentSession().person.folder;
 
 /** Returns the page under whose tab a path belongs. @param {string} path */
 export function placeOf(path) {
-  const { folder, shared = [] } = currentSession().person ?? {};
+  const { folder, shared = [] } = currentSession().person;
   if (!folder) return "files";
   if (isWithin(path, folder)) return "home";
   const isShared = isMember() || shared.some((top) => isWithin(path, top));

@@ -25,7 +25,7 @@ export async function linkForm({ path, name, entry_type: kind }) {
   const [links, allowed] = await Promise.all([fetchActiveLinks(path), fetchAllowedActions(path)]);
   if (!allowed.has_public_links) return paragraph(t`Public links are turned off on this server.`);
   const isFolder = kind === 3;
-  const senderName = currentSession().person?.name;
+  const senderName = currentSession().person.name;
   const title = h("input", { name: "title", maxlength: 128, value: name, autocomplete: "off", dir: "auto" });
   const expiryDate = h("input", { name: "last", type: "date", min: dateInputValue(1), max: dateInputValue(3649), "aria-label": t`Expiration date`, hidden: true });
   const lifetime = h(

@@ -25,7 +25,7 @@ export function watchSharing(onChanged, signal) {
     known = { keyId, byPath };
     onChanged();
   };
-  const fetchShares = () => (currentSession().person?.owned.length ? getJson("/auth/shares", signal) : { items: [] });
+  const fetchShares = () => (currentSession().person.owned.length ? getJson("/auth/shares", signal) : { items: [] });
   const refresh = () => Promise.all([fetchVisibleKeys(signal), fetchShares()]).then(apply, (error) => hasStatus(error, 403, 404) || showError(error));
   addEventListener(SHARING_CHANGED_EVENT, refresh, { signal });
   refresh();

@@ -13,7 +13,7 @@ const SYNOLOGY_THUMBNAILS = /\/@eaDir\/.*/;
 
 /** Returns the address of the shared photos, or else of the shares. Returns null if the usual page is right. @param {AbortSignal} signal */
 export async function findStartPage(signal) {
-  const shared = currentSession().person?.shared ?? [];
+  const shared = currentSession().person.shared ?? [];
   if (!shared.length || (await hasOwnFiles(signal))) return null;
   const photos = await findSharedPhotos(signal);
   if (photos) return photos;
@@ -23,7 +23,7 @@ export async function findStartPage(signal) {
 
 /** Returns the address of the newest album in the share with the most photos, or null. @param {AbortSignal} signal */
 export async function findSharedPhotos(signal) {
-  const shared = currentSession().person?.shared ?? [];
+  const shared = currentSession().person.shared ?? [];
   const requests = shared.slice(0, MAX_COMPARED_SHARES).map((path) => fetchFolderSummary(path, { limit: MAX_COUNTED_FILES, signal }));
   const albums = (await Promise.all(requests)).filter((summary) => summary !== null).filter(isAlbum);
   const [largest] = albums.sort((a, b) => b.images - a.images);

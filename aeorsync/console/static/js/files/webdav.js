@@ -28,10 +28,10 @@ const windowsInstructions = (url) =>
 /** @param {() => void} close */
 function passwordInstructions(close) {
   const { person } = currentSession();
-  if (person?.is_sso) return paragraph(t`When prompted, enter your name and an app password. A browser that used single sign-on cannot create one, so first sign in with a code from Devices.`);
+  if (person.is_sso) return paragraph(t`When prompted, enter your name and an app password. A browser that used single sign-on cannot create one, so first sign in with a code from Devices.`);
   return paragraph(
-    person?.name ? t`When prompted, enter your name and an app password. You can ` : t`When prompted, enter any username and use an API key as the password. You can `,
-    h("a", { href: person?.name ? "#/settings" : "#/keys", onclick: close }, person?.name ? t`create an app password` : t`create a key`),
+    person.name ? t`When prompted, enter your name and an app password. You can ` : t`When prompted, enter any username and use an API key as the password. You can `,
+    h("a", { href: person.name ? "#/settings" : "#/keys", onclick: close }, person.name ? t`create an app password` : t`create a key`),
     ".",
   );
 }

@@ -18,7 +18,6 @@ import { activityLink, fileHistoryLink, timelineLink } from "./links.js";
 import { followTimeline } from "./timeline-pages.js";
 
 /** @typedef {import("./timeline-pages.js").TimelineDetail} Detail @typedef {import("./timeline-pages.js").TimelineFile} TimelineFile */
-/** @typedef {{detail: Detail, isDamage: boolean}} Row */
 
 export const title = t`Activity`;
 
@@ -61,13 +60,12 @@ function chooseFolder(path) {
 /** @param {import("./timeline-pages.js").TimelinePage} page @param {(event: Event) => unknown} loadEarlier @param {string} [privateRoot] */
 function activityView({ entries, next }, loadEarlier, privateRoot) {
   if (!entries.length) return [emptyState("activity", t`No activity yet`, t`Changes to files will appear here.`)];
-  /** @type {Map<string, Row[]>} */
+  /** @type {Map<string, Detail[]>} */
   const days = new Map();
-  for (const { details, damage } of entries)
+  for (const { details } of entries)
     for (const detail of details) {
       const day = formatDay(detail.ended_at);
-      const isDamage = detail.is_damage ?? (!!damage && detail.action !== "added");
-      days.set(day, [...(days.get(day) ?? []), { detail, isDamage }]);
+      days.set(day, [...(days.get(day) ?? []), detail]);
     }
   return [
     ...[...days].map(([day, rows]) =>
@@ -82,8 +80,8 @@ const folderName = (path) => folderTitle(path, displayName(path.slice(1)));
 /** Isolates a name, so that right-to-left text in it cannot reorder the sentence. @param {string} name */
 const isolate = (name) => `\u2068${name}\u2069`;
 
-/** @param {Row} row @param {string} [privateRoot] */
-function activityRow({ detail, isDamage }, privateRoot) {
+/** @param {Detail} detail @param {string} [privateRoot] */
+function activityRow(detail, privateRoot) {
   const { person, device } = describeAuthor(detail);
   const [first] = detail.files;
   const isSingle = detail.count === 1 && !privateRoot;
@@ -96,7 +94,7 @@ function activityRow({ detail, isDamage }, privateRoot) {
     h("span", { class: `mark ${detail.action}` }, icon(ACTION_ICONS[detail.action] ?? "file")),
     rowBody(
       h(target ? "a" : "div", { href: target || null, "data-key": key }, strongText(sentence)),
-      smallText(relativeTime(detail.ended_at), !!device && [" · ", isolatedText(device)], isDamage && [" ", statusTag("bad", t`Possible damage`)]),
+      smallText(relativeTime(detail.ended_at), !!device && [" · ", isolatedText(device)], detail.is_damage && [" ", statusTag("bad", t`Possible damage`)]),
       !isSingle && !privateRoot && fileList(detail, key),
     ),
     !privateRoot &&

@@ -18,7 +18,7 @@ import { showError, withBusyButton } from "../parts/notices.js";
  * @property {string} folder
  * @property {string | null} renamed_to
  * @property {TimelineFile[]} files
- * @property {boolean} [is_damage] older nodes omit it
+ * @property {boolean} is_damage
  *
  * @typedef {object} TimelineEntry
  * @property {number} began_at

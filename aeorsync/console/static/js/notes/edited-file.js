@@ -7,17 +7,18 @@
  *
  * Unsaved text is also kept as a draft in the tab's session storage, because phones unload tabs without asking.
  *
- * @typedef {{etag: string, source: string, format: import("./text-format.js").TextFormat, type: string, mode: string}} BaseVersion
+ * @typedef {{etag: string, source: string, format: import("../parts/text-codec.js").TextFormat, type: string, mode: string}} BaseVersion
  * @typedef {"saved" | "merged" | "behind" | "conflict" | "resolved" | "gone"} SaveResult "behind" means that the editor lacks
  *   the other changes, usually because the user typed meanwhile. "resolved" means that the node chose a version by itself.
  */
 import { isPrivateMarker } from "../files/private.js";
 import { ApiError, encodePath, fileUrl, hasStatus, nullIfNotFound, postJson, readEtag, requestJson, sendRequest } from "../parts/api.js";
 import { formatSize } from "../parts/formatting.js";
+import { encodeText } from "../parts/text-codec.js";
 import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";
 import { applyTaskChange } from "./tasks.js";
-import { applyEdit, decodeSource, encodeSource, usualLineEnding, withLineFeeds } from "./text-format.js";
+import { applyEdit, decodeSource, usualLineEnding, withLineFeeds } from "./text-format.js";
 
 const MAX_BYTES = 1_000_000;
 const MAX_TASK_ATTEMPTS = 4;
@@ -109,7 +110,7 @@ export class EditedFile {
     const send = async () => {
       this.#unconfirmedWrite = null;
       try {
-        const { etag, conflict } = await requestJson("PUT", fileUrl(path), { body: encodeSource(source, base.format), headers });
+        const { etag, conflict } = await requestJson("PUT", fileUrl(path), { body: encodeText(source, base.format), headers });
         this.discardDraft();
         [this.path, this.base] = [path, { ...base, etag, source }];
         return conflict === true;

@@ -2,44 +2,25 @@
  * Converts between a file's bytes and the text in the editor, so that a save changes only what the user edited.
  *
  * The *source* of a file is its decoded text with the original line endings. A text area has only line feeds.
- *
- * @typedef {{encoding: "utf-8" | "utf-16le" | "utf-16be", hasBom: boolean}} TextFormat
  */
+import { decodeText } from "../parts/text-codec.js";
 import { t } from "../parts/translation.js";
 
-const BOM = "\ufeff";
 const LINE_ENDING = /\r\n|\r|\n/g;
 
 /**
  * Decodes a file. Throws if it could not be written back unchanged.
  *
- * @param {Uint8Array} bytes @param {string} mediaType @returns {{format: TextFormat, source: string}}
+ * @param {Uint8Array} bytes @param {string} mediaType
  */
 export function decodeSource(bytes, mediaType) {
-  const [first, second] = bytes;
-  const encoding = first === 0xff && second === 0xfe ? "utf-16le" : first === 0xfe && second === 0xff ? "utf-16be" : "utf-8";
-  const unsupported = new Error(t`Only UTF-8 and UTF-16 text can be edited here. Download this file to edit it.`);
-  if (/charset=(?!"?utf-?(8|16))/i.test(mediaType)) throw unsupported;
-  let text;
-  try {
-    text = new TextDecoder(encoding, { fatal: true, ignoreBOM: true }).decode(bytes);
-  } catch {
-    throw unsupported;
-  }
-  if (text.includes("\0")) throw unsupported;
+  const decoded = decodeText(bytes);
+  const declaresOtherCharset = /charset=(?!"?utf-?(8|16))/i.test(mediaType);
+  if (!decoded || decoded.format.charset === "8-bit" || declaresOtherCharset)
+    throw new Error(t`Only UTF-8 and UTF-16 text can be edited here. Download this file to edit it.`);
   // An edit could join a lone carriage return and a line feed into one line ending.
-  if (/\r(?!\n)/.test(text) && text.includes("\n")) throw new Error(t`This file has unusual line endings that editing here could change. Download it to edit it.`);
-  const hasBom = text.startsWith(BOM);
-  return { format: { encoding, hasBom }, source: hasBom ? text.slice(1) : text };
-}
-
-/** @param {string} source @param {TextFormat} format */
-export function encodeSource(source, { encoding, hasBom }) {
-  const text = (hasBom ? BOM + source : source).replace(/\p{Cs}/gu, "\ufffd");
-  if (encoding === "utf-8") return new TextEncoder().encode(text);
-  const bytes = new DataView(new ArrayBuffer(2 * text.length));
-  for (let at = 0; at < text.length; at += 1) bytes.setUint16(2 * at, text.charCodeAt(at), encoding === "utf-16le");
-  return new Uint8Array(bytes.buffer);
+  if (/\r(?!\n)/.test(decoded.source) && decoded.source.includes("\n")) throw new Error(t`This file has unusual line endings that editing here could change. Download it to edit it.`);
+  return decoded;
 }
 
 /** Returns the text that a text area shows for a source. @param {string} source */

@@ -96,14 +96,14 @@ async function loadThumbnail(photo) {
   thumbnailUrls.delete(oldest);
 }
 
-/** Returns the node's thumbnail, or null if it makes none. An older node rejects the parameter. @param {Photo} photo */
+/** Returns the node's thumbnail, or null if it makes none. @param {Photo} photo */
 async function fetchThumbnail(photo) {
   try {
     const response = await sendRequest("GET", scaledUrl(photo, 512));
     if (photo.hash && !response.headers.get("ETag")?.includes(photo.hash.slice(0, 32))) throw new Error("the image has changed");
     return await response.arrayBuffer();
   } catch (error) {
-    if (hasStatus(error, 400, 415)) return null;
+    if (hasStatus(error, 415)) return null;
     throw error;
   }
 }

@@ -18,14 +18,14 @@ export const title = t`Settings`;
 
 /** @param {HTMLElement} main @param {unknown} _ @param {AbortSignal} signal */
 export async function show(main, _, signal) {
-  const isPerson = currentSession().person?.login === "person";
+  const isPerson = currentSession().person.login === "person";
   const accountArea = h("div");
   const draw = async () => {
     /** @type {import("../api-types.js").DeviceList} */
     const { items } = await getJson("/devices", signal);
     const apps = items.filter(({ kind, username }) => kind === "app" && username === currentSession().username);
     const offer = await getSsoOffer();
-    const isSso = currentSession().person?.is_sso;
+    const isSso = currentSession().person.is_sso;
     const ssoCard = offer && !isAdministrator() && ssoSection(offer, draw);
     replaceContent(accountArea, !isSso && passwordSection(draw), ssoCard, appPasswordSection(apps, draw));
   };
@@ -36,9 +36,9 @@ export async function show(main, _, signal) {
 /** @param {() => unknown} onSet */
 function passwordSection(onSet) {
   const { person, username } = currentSession();
-  const text = person?.has_password ? t`You sign in as ${username}, with your password.` : t`You have no password yet, so each new device needs a code.`;
+  const text = person.has_password ? t`You sign in as ${username}, with your password.` : t`You have no password yet, so each new device needs a code.`;
   const action = isSecureContext
-    ? busyButton(() => openPasswordDialog({ onSet }), { "data-key": "password" }, person?.has_password ? t`Change password` : t`Choose a password`)
+    ? busyButton(() => openPasswordDialog({ onSet }), { "data-key": "password" }, person.has_password ? t`Change password` : t`Choose a password`)
     : warningHint(t`Passwords need an encrypted connection, and this one is not.`);
   return cardSection(t`Password`, [], h("div", { class: "stack settings" }, paragraph(text), action));
 }
@@ -46,7 +46,7 @@ function passwordSection(onSet) {
 /** @param {import("../sso.js").SsoOffer} offer @param {() => unknown} onUnlinked */
 function ssoSection({ provider, url, account, is_linked: isLinked }, onUnlinked) {
   const card = (/** @type {string} */ text, /** @type {HTMLElement[]} */ ...action) => cardSection(t`Single sign-on`, [], h("div", { class: "stack settings" }, paragraph(text), action));
-  if (currentSession().person?.is_sso) return card(t`You signed in through ${provider}. This browser stays signed in for a day.`);
+  if (currentSession().person.is_sso) return card(t`You signed in through ${provider}. This browser stays signed in for a day.`);
   if (isLinked) {
     const unlink = () => limitAccess("PUT", "/auth/sso-link", { subject: null }).then(onUnlinked);
     const text = account
@@ -69,7 +69,7 @@ function appPasswordSection(apps, onChanged) {
       rowBody(clippedTitle(displayName(name)), smallText(t`Created `, relativeTime(createdAt))),
       busyButton(() => openRevokeDeviceDialog(id, onChanged), { class: "quiet", "aria-label": t`Revoke ${displayName(name)}` }, t`Revoke`),
     );
-  const isSso = currentSession().person?.is_sso;
+  const isSso = currentSession().person.is_sso;
   const emptyText = isSso ? t`Apps that you approve are listed here.` : t`An app that connects with WebDAV needs a password of its own. It opens all of your folders.`;
   return cardSection(
     t`App passwords`,

@@ -18,20 +18,20 @@ const newPasswordInput = () => h("input", { type: "password", required: true, mi
 /** @param {{isOffer?: boolean, onSet?: () => unknown}} options `isOffer` is for someone who has just used a code */
 export async function openPasswordDialog({ isOffer, onSet }) {
   const { person, username } = (await resumeSession()) ?? currentSession();
-  const current = person?.needs_current_password ? h("input", { type: "password", required: true, autocomplete: "current-password" }) : null;
+  const current = person.needs_current_password ? h("input", { type: "password", required: true, autocomplete: "current-password" }) : null;
   const password = newPasswordInput();
   const signsOutOthers = checkboxInput();
   const fields = [
     isOffer && paragraph(t`With a password, you can sign in as ${username} on any device without a code.`),
-    isOffer && !person?.has_password && paragraph(t`If you do not use this browser for 30 days, it is signed out. Without a password, you then need a new code.`),
+    isOffer && !person.has_password && paragraph(t`If you do not use this browser for 30 days, it is signed out. Without a password, you then need a new code.`),
     current && formField(t`Current password`, current),
     formField(t`New password`, password, PASSWORD_HINT),
     h("input", { hidden: true, autocomplete: "username", value: username }), // for password managers
-    person?.has_password && checkboxField(signsOutOthers, t`Sign out my other devices and apps, and end the links that they made`),
+    person.has_password && checkboxField(signsOutOthers, t`Sign out my other devices and apps, and end the links that they made`),
   ];
   const save = async () => {
     const json = { password: password.value, current: current?.value, sign_out_others: signsOutOthers.checked };
-    const { signed_out: count, made, kept } = await (person?.has_password ? limitAccess("PUT", "/auth/password", json) : putJson("/auth/password", json));
+    const { signed_out: count, made, kept } = await (person.has_password ? limitAccess("PUT", "/auth/password", json) : putJson("/auth/password", json));
     showNotice(count ? t`Your password is set. ${formatCount(count, "other device")} signed out.` : t`Your password is set.`);
     await resumeSession();
     onSet?.();
@@ -41,7 +41,7 @@ export async function openPasswordDialog({ isOffer, onSet }) {
     }
   };
   const options = isOffer ? { survivesNavigation: true, cancelLabel: t`Not now` } : {};
-  openFormDialog(person?.has_password ? t`Change your password` : t`Choose a password`, fields, t`Save`, save, options);
+  openFormDialog(person.has_password ? t`Change your password` : t`Choose a password`, fields, t`Save`, save, options);
 }
 
 /** Makes whoever holds the root key an administrator, and signs this browser in as that person. */

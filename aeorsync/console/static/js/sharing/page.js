@@ -28,13 +28,13 @@ export async function show(main, _, signal) {
     const [{ items }, keys] = await Promise.all([getJson("/auth/shares", signal), fetchVisibleKeys(signal)]);
     const shares = items.filter(({ role }) => role !== "own");
     // An administrator both receives someone else's share with everyone, and can end it.
-    const received = shares.filter((share) => (share.person === EVERYONE ? share.owner !== person?.name : share.person === person?.name));
-    const given = shares.filter((share) => (share.person === EVERYONE ? share.may_end : share.person !== person?.name));
+    const received = shares.filter((share) => (share.person === EVERYONE ? share.owner !== person.name : share.person === person.name));
+    const given = shares.filter((share) => (share.person === EVERYONE ? share.may_end : share.person !== person.name));
     const links = keys.filter(({ public_link: link }) => link && link.state !== "ended").reverse();
     replaceContent(
       sharesArea,
-      !!person?.name && listSection(t`Shared with you`, received.map((share) => shareRow(share, true)), t`Nothing from other people yet. What they share with you appears in Files.`),
-      !!person?.owned.length && listSection(t`Shared with people`, given.map((share) => shareRow(share, false)), t`Nothing yet. Guests are listed under Devices.`),
+      !!person.name && listSection(t`Shared with you`, received.map((share) => shareRow(share, true)), t`Nothing from other people yet. What they share with you appears in Files.`),
+      !!person.owned.length && listSection(t`Shared with people`, given.map((share) => shareRow(share, false)), t`Nothing yet. Guests are listed under Devices.`),
       listSection(t`Links`, links.map((key) => linkRow(key, () => {}, displayName(key.public_link?.path ?? ""))), t`No links. To create one, choose Share in the menu of a file or folder.`),
     );
   };
@@ -63,7 +63,7 @@ function receivedIcon(path, isUnavailable) {
 
 /** @param {Share} share @param {boolean} isReceived */
 export function shareRow({ path, person, owner, role, expires_at: expiresAt, is_suspended: isSuspended, is_missing: isMissing, is_blocked: isBlocked, is_from_group: isFromGroup, may_end: mayEnd }, isReceived) {
-  const isOwn = person === currentSession().person?.name;
+  const isOwn = person === currentSession().person.name;
   const name = folderTitle(path, displayName(isReceived && owner ? baseName(path) : path.slice(1)));
   const canChange = !isReceived && mayEnd && !isFromGroup && !isSuspended && !isMissing;
   const sender = owner ?? t`an administrator`;

@@ -53,7 +53,7 @@ function openAddPersonDialog(people, onChanged) {
 
 /** @param {Person} person @param {() => Promise<unknown>} onChanged */
 function personRow({ user_id: id, name, is_admin: isAdmin, is_active: isActive, folder, bytes, history_bytes: historyBytes }, onChanged) {
-  const isSelf = name === currentSession().person?.name;
+  const isSelf = name === currentSession().person.name;
   const switchAdministrator = async () => {
     const question = isAdmin
       ? { title: t`Make ${name} an ordinary member?`, text: t`The links and guests that they have added outside their own folders end.` }

@@ -4,13 +4,10 @@ import { SHARING_CHANGED_EVENT } from "../files/public-links.js";
 import { limitAccess } from "../parts/access-changes.js";
 import { confirmDialog } from "../parts/dialogs.js";
 import { h, selectOption } from "../parts/dom.js";
-import { formatDay, formatList } from "../parts/formatting.js";
+import { NEVER_MS, formatDay, formatList } from "../parts/formatting.js";
 import { showError, showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";
-
-/** Older nodes report ten years for access without an expiry, which is not worth showing. */
-const DISTANT_EXPIRY_MS = 5 * 365 * 86_400_000;
 
 /** The name that shares with all people, including those who are added later. */
 export const EVERYONE = "everyone";
@@ -18,13 +15,13 @@ export const EVERYONE = "everyone";
 export const ROLE_LABELS = { view: t`Can view`, edit: t`Can edit`, own: t`Owner` };
 
 /** @param {number} expiresAt */
-export const describeExpiry = (expiresAt) => expiresAt - Date.now() < DISTANT_EXPIRY_MS && t`until ${formatDay(expiresAt)}`;
+export const describeExpiry = (expiresAt) => expiresAt < NEVER_MS && t`until ${formatDay(expiresAt)}`;
 
 /** @param {string} path @param {string} person @returns {Promise<boolean>} whether the user confirmed */
 export async function endShare(path, person) {
   const shown = displayName(path);
   const question =
-    person === currentSession().person?.name
+    person === currentSession().person.name
       ? { title: t`Leave ${shown}?`, text: t`Your links and guests there also end. Files that you have downloaded stay with you.`, confirmLabel: t`Leave` }
       : { title: t`Stop sharing ${shown} with ${person}?`, text: t`Their links and guests there also end. Files that they have downloaded stay with them.`, confirmLabel: t`Stop sharing` };
   if (!(await confirmDialog({ ...question, danger: true }))) return false;

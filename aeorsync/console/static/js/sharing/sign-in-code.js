@@ -10,7 +10,7 @@ import { currentSession } from "../session.js";
 export async function openSignInCodeDialog(name, onChanged, options) {
   const invitation = await createInvitation({ person: name, sign_in: true, is_new: false, ...options });
   const person = invitation.person ?? name;
-  const isSelf = person === currentSession().person?.name;
+  const isSelf = person === currentSession().person.name;
   onChanged();
   let purpose = t`This signs in to the existing account of ${person}, with all its files. Send it to nobody else.`;
   if (isSelf) purpose = t`This signs you in on another device.`;

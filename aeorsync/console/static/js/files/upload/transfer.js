@@ -25,15 +25,13 @@ const [INITIAL_SEGMENT_BYTES, MAX_SEGMENT_BYTES, FAST_REQUEST_MS] = [2 * TARGET_
 const CHUNK_ID_BYTES = 32;
 /** Bytes of ids that are encoded at a time. It is a multiple of 3, so only the last piece of base64 has padding. */
 const ID_BYTES_PER_PIECE = 3 * 65536;
-const GIB = 1024 ** 3;
-/** Every cluster accepts files of this size, so its limit is requested only for larger ones. */
-const LOWEST_FILE_LIMIT = 10 * GIB;
+const MAX_FILE_GIB = 100;
 const [HEADER_FRAME, CHUNK_FRAME, END_FRAME] = [1, 3, 5];
 const EMPTY_FRAME_BODY = 0x80;
 
 /** @param {PlannedFile[]} files @param {string[]} folders @param {TransferOptions} options */
 export async function uploadFiles(files, folders, options) {
-  await requireWithinLimit(files, options);
+  requireWithinLimit(files);
   /** @type {Chunk[]} */
   let pendingChunks = [];
   let inFlight = Promise.resolve();
@@ -93,18 +91,11 @@ async function encodeFileRecord(fields, ids) {
   return ['{"chunk_ids":"', ...pieces, `",${JSON.stringify(fields).slice(1)}`];
 }
 
-/** Refuses files that exceed the cluster's limit before they are read. @param {PlannedFile[]} files @param {TransferOptions} options */
-async function requireWithinLimit(files, options) {
-  const size = Math.max(0, ...files.map(({ file }) => file.size));
-  if (size <= LOWEST_FILE_LIMIT) return;
-  const config = await options.retry((signal) => requestJson("GET", "/blobs/config", { signal }));
-  const maxBytes = Math.max(config.max_file_size, LOWEST_FILE_LIMIT);
-  if (size <= maxBytes) return;
-  const limit = `${Math.round(maxBytes / GIB)} GiB`;
-  const message = config.limiting_node
-    ? t`The file is larger than the limit of ${limit}. To raise the limit, upgrade the node ${config.limiting_node}.`
-    : t`The file is larger than the limit of ${limit}.`;
-  throw new ApiError(413, "PAYLOAD_TOO_LARGE", message);
+/** Refuses files that exceed the size limit before they are read. @param {PlannedFile[]} files */
+function requireWithinLimit(files) {
+  if (files.every(({ file }) => file.size <= MAX_FILE_GIB * 1024 ** 3)) return;
+  const limit = `${MAX_FILE_GIB} GiB`;
+  throw new ApiError(413, "PAYLOAD_TOO_LARGE", t`The file is larger than the limit of ${limit}.`);
 }
 
 /**
