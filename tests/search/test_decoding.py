@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from aeorsync.node.search import decoding
 from aeorsync.node.search.decoding import decode
+from aeorsync.node.search.formats import MAX_PREFIX_BYTES
 
 TEXT = "Grüße aus Köln, 10 €\nzweite Zeile\n" * 20
 
@@ -45,11 +45,16 @@ def test_legacy_code_pages_are_detected_from_the_content(encoding: str, text: st
         assert decode(whole.encode(encoding))[-99:] == whole[-99:]
 
 
-def test_legacy_text_falls_back_to_cp1252_without_the_detection_library(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(decoding, "CAN_DETECT_CODE_PAGES", False)
-    assert decode(TEXT.encode("cp1252")) == TEXT
+@pytest.mark.parametrize(
+    "text", ["Le déjeuner était très bon, à côté de l'hôtel.", "El niño comió, mañana volverá."]
+)
+def test_western_text_is_not_read_as_central_european(text: str) -> None:
+    assert decode(text.encode("cp1252")) == text
+
+
+@pytest.mark.parametrize("text", ["Miete: 850 €\nKüche: 120 €\n", "Das kostet 100€, bei 20°C."])
+def test_utf_8_with_many_symbols_is_not_read_as_a_code_page(text: str) -> None:
+    assert decode(text.encode()) == text
 
 
 @pytest.mark.parametrize(
@@ -78,7 +83,7 @@ def test_invalid_declared_encoding_is_ignored() -> None:
 @pytest.mark.parametrize(
     "data",
     [
-        b"\x7fELF\x02\x01\x01\0\0\0\0\0\0\0\0\0\x03\0>\0\x01\0\0\0",
+        b"\x7fELF\x02\x01\x01\0\0\0\0\0\0\0\0\0\x03\0>\0\x01\0\0\0\xd0\x61\0\0\0\0\0\0@",
         bytes(range(256)) * 8,
         b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR",
     ],
@@ -87,8 +92,12 @@ def test_binary_data_has_no_text(data: bytes) -> None:
     assert decode(data) is None
 
 
-def test_text_with_a_few_invalid_bytes_is_decoded() -> None:
-    assert decode(TEXT.encode() + b"\xff") == TEXT + "\ufffd"
+def test_ascii_words_are_read_from_text_in_an_unknown_or_mixed_encoding() -> None:
+    assert "zweite Zeile" in decode(TEXT.encode() + b"\xff")
+    assert "spotkanie" in decode("Zażółć gęślą jaźń, spotkanie w przyszłą środę.".encode("cp1250"))
+
+
+def test_text_with_a_few_control_characters_is_decoded() -> None:
     assert decode(b"name\0" + TEXT.encode()) == "name\0" + TEXT
     for text in "a log" + "\0" * 4096 + "after a power cut", "of DOS\x1a":
         assert decode(text.encode()) == text
@@ -97,6 +106,15 @@ def test_text_with_a_few_invalid_bytes_is_decoded() -> None:
 def test_a_text_may_be_cut_within_a_character() -> None:
     assert decode("aé".encode()[:-1]) == "a"
     assert decode("aé".encode("utf-16")[:-1]) == "a"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "shift_jis"])
+def test_a_long_file_is_decoded_when_the_size_limit_cuts_a_character(encoding: str) -> None:
+    line = "これは日本語の文章です。会議は明日の午後に始まります。\n"
+    lines = line.encode(encoding) * (MAX_PREFIX_BYTES // len(line.encode(encoding)) - 1)
+    half_a_character = "語".encode(encoding)[:1]
+    data = lines.ljust(MAX_PREFIX_BYTES - 1) + half_a_character
+    assert decode(data).startswith(line)
 
 
 @given(st.binary(max_size=200), st.none() | st.text(max_size=10))

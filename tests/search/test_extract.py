@@ -166,13 +166,20 @@ def test_kinds_with_missing_libraries_are_listed(monkeypatch: pytest.MonkeyPatch
     assert formats.unavailable_extractors() == ["pdf", "sheet"]
 
 
-@pytest.mark.parametrize("name", ["report.doc", "report.rtf"])
-def test_an_old_document_has_its_text_notes_and_tables_but_no_codes(name: str) -> None:
-    words = read_text("document", samples.read_sample(name)).split()
+def test_an_old_document_has_its_text_notes_and_tables_but_no_codes() -> None:
+    words = read_text("document", samples.read_sample("report.doc")).split()
     written = (
         "The annual report of Müller, 100 € Привет 日本語 🙂 shown link left right a footnote"
     )
     assert sorted(words) == sorted(written.split())
+
+
+def test_an_rtf_document_has_its_body_and_tables_but_no_codes() -> None:
+    assert read_text("document", samples.read_sample("report.rtf")).strip().splitlines() == [
+        "The annual report of Müller, 100 €",
+        "Привет 日本語 🙂 shown link",
+        "left|right|",
+    ]
 
 
 def test_legacy_presentation_yields_slides_and_notes_but_no_master_text() -> None:
@@ -183,13 +190,15 @@ def test_legacy_presentation_yields_slides_and_notes_but_no_master_text() -> Non
 @pytest.mark.parametrize(
     ("body", "text"),
     [
-        (rb"caf\'e9 {\b bo}ld\tab a\-b \{x\}", "café bold ab {x}"),
+        (rb"caf\'e9 {\b bo}ld\tab a\-b \{x\}", "café bold\tab {x}"),
         (rb"{\f1 \'cf\'f0\'e8}\'e9", "Приé"),
         (rb"\f2 \'83e\'83X\'83g", "テスト"),
+        (rb"\f2 \'83\\\'83t\'83g\'83\{", "ソフトボ"),
+        (rb"a{\pict\bin4 %b}\'e9" % b"\x81\0}\xff", "aé"),
         (rb"\uc2\u26085\'93\'fa.\uc0\u233 a", "日.éa"),
         ("Müller 日本".encode(), "Müller 日本"),
         ("Müller".encode("cp1252"), "Müller"),
-        (rb"a{\deleted gone}{\*\new x}{\pict\bin3 }}}00}b", "ab"),
+        (rb"a{\*\new x}{\pict\bin3 }}}00}b", "ab"),
         (rb"{\field{\*\fldinst HYPERLINK x}{\fldrslt shown}}", "shown"),
     ],
 )

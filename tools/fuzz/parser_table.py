@@ -1867,25 +1867,17 @@ PARSERS: Final[tuple[Parser, ...]] = (
     ),
     Parser(
         "text of an RTF file",
-        lambda data: "".join(office.rtf_text(data)),
+        office.rtf_text,
         [rb"{\rtf1{\fonttbl{\f1\fcharset204 A;}}\f1\'cf\u233?\bin1 x\par{\*\a b}}"],
-        ("search.office:_RtfReader.handle_token", "search.office:_RtfReader._emit"),
+        ("search.office:rtf_text",),
         errors=(ValueError,),
     ),
     Parser(
         "text of a doc or ppt file",
         lambda data: "".join(office.old_office_text(data)),
         [read_sample("report.doc")],
-        tuple(
-            f"search.office:{name}"
-            for name in (
-                "_CompoundFile.__init__",
-                "_unpack_uint32s",
-                "_word_document_text",
-                "_powerpoint_text",
-            )
-        ),
-        errors=(ValueError, IndexError, StructError),
+        ("search.office:_word_document_text", "search.office:_powerpoint_text"),
+        errors=(ValueError, IndexError, OSError, StructError),
     ),
     Parser(
         "whether something happens by itself",

@@ -4,15 +4,15 @@ The first matching rule determines the encoding:
 
     a byte-order mark               UTF-8, UTF-16 or UTF-32
     ISO-2022 is declared            ISO-2022, which looks like ASCII
-    many NULs, on one side          UTF-16 without a mark
-    many control characters         binary, not text
-    UTF-8, except for a few bytes   UTF-8
-    anything else                   the most likely code page, by charset-normalizer if installed
+    valid UTF-8 without a NUL       UTF-8, which a guess misreads if it has many symbols
+    another encoding is declared    that encoding
+    anything else                   the guess of charset-normalizer, or no text
 """
 
 import codecs
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from email import message_from_bytes
 from email.errors import HeaderParseError
 from email.header import decode_header
@@ -21,39 +21,30 @@ from email.policy import Compat32
 from html import unescape
 from typing import Final
 
-from aeorsync.core.text import BYTE_ORDER_MARKS, on_one_line
-from aeorsync.node.search.formats import CAN_DETECT_CODE_PAGES
+from charset_normalizer import from_bytes
 
-_SAMPLE: Final = 64 << 10
-"""The number of bytes used to detect a code page."""
-_DEFAULT_CODE_PAGE: Final = "cp1252"
-"""The code page of most old files, used when detection is unavailable."""
-_CANDIDATE_CODE_PAGES: Final = [
-    *("cp1252", "cp1250", "cp1251", "cp1253", "cp1254", "cp1255", "cp1256", "cp1257", "cp1258"),
-    *("cp437", "cp850", "cp866", "cp874", "koi8_r"),
-    *("cp932", "euc_jp", "gb18030", "big5", "euc_kr"),
+from aeorsync.core.text import BYTE_ORDER_MARKS, on_one_line
+from aeorsync.node.search.formats import MAX_PREFIX_BYTES
+
+_CANDIDATES: Final = [
+    *("utf_8", "utf_16_le", "utf_16_be"),
+    *("cp1252", "cp1251", "cp1253", "cp1255", "cp1256", "cp866", "cp874", "koi8_r"),
+    *("cp932", "euc_jp", "gb18030", "big5", "cp949"),
 ]
-"""Candidate code pages for detection."""
+"""The encodings that may be guessed. With cp1250, most French and Spanish texts are misread."""
+_SAMPLE_SIZE: Final = 16 << 10
+"""The size in bytes of each of the five samples from which an encoding is guessed."""
 _DECLARABLE_CODECS: Final = re.compile(
     "utf-16-|cp|iso8859-|koi8-|gb|big5|euc_|shift_|iso2022_|mac-|tis-"
 )
 """Codecs that a file may declare. Python also has unsuitable codecs, such as base64 and zlib."""
 _SUPERSETS: Final = {
-    "iso8859-1": _DEFAULT_CODE_PAGE,
+    "iso8859-1": "cp1252",
     "gb2312": "gb18030",
     "shift_jis": "cp932",
     "euc_kr": "cp949",
 }
 """The superset code pages that programs and browsers actually use for these names."""
-_MAX_CONTROL_FRACTION: Final = 0.02
-"""The maximum fraction of control characters in a text."""
-_REPLACEMENT_CHAR: Final = "\ufffd"
-_UTF8_EVIDENCE_RATIO: Final = 2
-"""Data counts as UTF-8 if it has more than this many continuation bytes per invalid character."""
-_CONTROLS: Final = bytes(set(range(32)) - set(b"\t\n\v\f\r\x1a\x1b"))
-_NUL_RUN: Final = re.compile(rb"\0{64,}")
-"""A run of NULs, as a power failure leaves in a log file."""
-_BEYOND_ASCII: Final = re.compile(rb"[\x80-\xff]")
 
 _CHARSET: Final = re.compile(rb"""<meta[^>]+charset=["']?([\w-]{1,40})""", re.IGNORECASE)
 _HEAD: Final = 4096
@@ -91,31 +82,21 @@ def decode(data: bytes, declared: str | None = None) -> str | None:
     known = _declared_codec(declared)
     if known is not None and known.startswith("iso2022_"):
         return _to_text(data, known)
-    sample = data[:_SAMPLE]
-    order = _detect_utf_16(sample) if b"\0" in sample else None
-    if order is not None:
-        return _to_text(data, order)
-    sample = _NUL_RUN.sub(b"", sample)
-    if len(sample) - len(sample.translate(None, _CONTROLS)) > _MAX_CONTROL_FRACTION * len(sample):
-        return None
-    text = _to_text(data, "utf-8")
-    wrong = text.count(_REPLACEMENT_CHAR)
-    if not wrong or len(data) - len(text) > _UTF8_EVIDENCE_RATIO * wrong:
-        return text
-    return _to_text(data, known or _detect_code_page(data))
+    if b"\0" not in data:
+        with suppress(UnicodeDecodeError):
+            return _to_text(data, "utf-8", errors="strict")
+    if known is not None:
+        return _to_text(data, known)
+    if len(data) == MAX_PREFIX_BYTES:  # half a character at the end would rule out its code page
+        data = data[: data.rfind(b"\n", -_SAMPLE_SIZE)]
+    # With a lower threshold, text in any other encoding would lose its ASCII words too.
+    guess = from_bytes(data, chunk_size=_SAMPLE_SIZE, threshold=1, cp_isolation=_CANDIDATES).best()
+    return None if guess is None else str(guess)
 
 
-def _to_text(data: bytes, encoding: str) -> str:
-    return codecs.getincrementaldecoder(encoding)("replace").decode(data)
-
-
-def _detect_utf_16(sample: bytes) -> str | None:
-    """Detect UTF-16 from the positions of NUL bytes. Return the codec name, or None."""
-    half = len(sample) // 2
-    high, low = sample[::2].count(0), sample[1::2].count(0)
-    if low > half // 2 and high <= half // 100:
-        return "utf-16-le"
-    return "utf-16-be" if high > half // 2 and low <= half // 100 else None
+def _to_text(data: bytes, encoding: str, errors: str = "replace") -> str:
+    """Decode bytes, leaving out an incomplete character at their end."""
+    return codecs.getincrementaldecoder(encoding)(errors).decode(data)
 
 
 def _declared_codec(declared: str | None) -> str | None:
@@ -127,21 +108,6 @@ def _declared_codec(declared: str | None) -> str | None:
     except LookupError, ValueError:
         return None
     return _SUPERSETS.get(name, name) if _DECLARABLE_CODECS.match(name) else None
-
-
-def _detect_code_page(data: bytes) -> str:
-    first = _BEYOND_ASCII.search(data)
-    if first is None or not CAN_DETECT_CODE_PAGES:
-        return _DEFAULT_CODE_PAGE
-    from charset_normalizer import from_bytes  # noqa: PLC0415  # most texts do not need it
-
-    sample = data[max(0, first.start() - _HEAD) :][:_SAMPLE]
-    if len(sample) == _SAMPLE:  # half a character would rule out its code page
-        sample = sample[: max(map(sample.rfind, b" \n"))]
-    found = [match.encoding for match in from_bytes(sample, cp_isolation=_CANDIDATE_CODE_PAGES)]
-    # Western text decodes almost identically in the Central European code page.
-    is_western = not found or (found[0] == "cp1250" and _DEFAULT_CODE_PAGE in found)
-    return _DEFAULT_CODE_PAGE if is_western else found[0]
 
 
 def html_text(data: bytes, declared: str | None = None) -> str | None:

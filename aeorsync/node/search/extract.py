@@ -38,22 +38,23 @@ def _extract_html(data: bytes) -> Iterator[str]:
     yield html_text(data) or ""
 
 
-def _extract_document(data: bytes) -> Iterator[str]:
+def _extract_document(data: bytes) -> Iterable[str]:
     """Read a doc, rtf or ppt file by its content, since such files often hold other formats."""
     if data.startswith(COMPOUND_SIGNATURE):
         return old_office_text(data)
     if data.startswith(b"PK"):
         return office_text(data)
-    head = (decode(data[:_HEAD]) or "").lstrip().lower()
+    # The signatures are ASCII. This finds them after a byte-order mark and in UTF-16 too.
+    head = data[:_HEAD].replace(b"\0", b"").decode("ascii", "ignore").lstrip().lower()
     if head.startswith("{\\rtf"):
-        return rtf_text(data)
+        return [rtf_text(data)]
+    prefix = data[:MAX_PREFIX_BYTES]
     if head.startswith("mime-version:"):
-        return mail_text(data[:MAX_PREFIX_BYTES])
-    if not head:
+        return mail_text(prefix)
+    text = html_text(prefix) if head.startswith("<") else decode(prefix)
+    if text is None:
         raise ValueError("its format is unknown")
-    return (_extract_html if head.startswith("<") else _extract_plain_text)(
-        data[:MAX_PREFIX_BYTES]
-    )
+    return [text]
 
 
 def _join_truncated(parts: Iterable[str]) -> str:
@@ -97,7 +98,7 @@ def _extract_pdf(data: bytes) -> Iterator[str]:
             page.close()
 
 
-_READERS: Final[dict[ExtractorKind, Callable[[bytes], Iterator[str]]]] = {
+_READERS: Final[dict[ExtractorKind, Callable[[bytes], Iterable[str]]]] = {
     "text": _extract_plain_text,
     "page": _extract_html,
     "mail": mail_text,

@@ -2,7 +2,7 @@
 
 | kind | files | needs |
 | --- | --- | --- |
-| text | plain text, including source code | charset-normalizer, for old code pages |
+| text | plain text, including source code | |
 | page | HTML | |
 | mail | eml, mht | |
 | office | docx, pptx, odt, odp | |
@@ -29,8 +29,6 @@ MAX_FILE_BYTES: Final = 64 * MIB
 """The maximum size of a file that must be read in full."""
 TRUNCATABLE_KINDS: Final = {"text", "page", "mail"}
 """Kinds whose text can be extracted from just the start of the file."""
-CAN_DETECT_CODE_PAGES: Final = find_spec("charset_normalizer") is not None
-"""Whether code page detection is available."""
 _LIBRARIES: Final[dict[ExtractorKind, str]] = {"pdf": "pypdfium2", "sheet": "python_calamine"}
 _KIND_BY_EXTENSION: Final[dict[str, ExtractorKind]] = {
     **dict.fromkeys(("htm", "html", "xhtml"), "page"),

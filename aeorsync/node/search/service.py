@@ -181,10 +181,7 @@ class SearchService:
             texts=counts.texts,
             unread=counts.failed,
             failures=failures or [],
-            missing=[
-                *formats.unavailable_extractors(),
-                *([] if formats.CAN_DETECT_CODE_PAGES else ["old code pages"]),
-            ],
+            missing=[*formats.unavailable_extractors()],
             problem=self.problem,
         )
 
