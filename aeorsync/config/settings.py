@@ -91,6 +91,11 @@ __all__ = [
 PASSPHRASE_VARIABLE: Final = "AEORSYNC_PASSPHRASE"  # noqa: S105  # its name
 NEW_PASSPHRASE_VARIABLE: Final = "AEORSYNC_NEW_PASSPHRASE"  # noqa: S105  # its name
 _PREFIX: Final = "AEORSYNC_"
+_RENAMED: Final = {
+    "AEORSYNC_GRAVE_RETENTION": "AEORSYNC_TOMBSTONE_RETENTION",
+    "storage.grave_retention": "storage.tombstone_retention",
+}
+"""Former names, which are errors. With the default in their place, the trash could expire."""
 
 _TYPE_NAMES: Final = {
     int: "a whole number",
@@ -124,7 +129,7 @@ class Settings(msgspec.Struct, frozen=True):
     jwt_expiry: int  # seconds
     log_format: LogFormat
     sync_interval: int  # seconds
-    grave_retention: int  # seconds for which tombstones are kept (`--tombstone-retention`)
+    tombstone_retention: int  # seconds for which tombstones are kept
     # Seconds for which replaced versions are retained. 0 disables retention.
     keep_versions: int = KEEP_VERSIONS_S
     # Maximum hours between garbage collections. With 0, they run only on request.
@@ -270,7 +275,7 @@ def misspelled_variable_warnings(environment: Mapping[str, str] = os.environ) ->
     others = [DEBUG_VARIABLE, URL_VARIABLE, CA_VARIABLE, KEY_VARIABLE, PROFILE_VARIABLE]
     others += [DISCOVERY_VARIABLE]
     others += [*SECRET_VARIABLES, *(f"{name}_FILE" for name in SECRET_VARIABLES)]
-    others += [variable for setting in SETTINGS for variable in setting.variables]
+    others += [setting.env for setting in SETTINGS]
     known = {name.removeprefix(_PREFIX) for name in others}
     for name in sorted(environment):
         word = name.removeprefix(_PREFIX)
@@ -284,28 +289,30 @@ def _from_flags(flags: Mapping[str, str | None]) -> dict[str, RawValue]:
 
 
 def _from_environment(environment: Mapping[str, str]) -> dict[str, RawValue]:
+    for name, current in _RENAMED.items():
+        if environment.get(name):
+            raise config_error(f"{name} is no longer a setting; rename it to {current}")
     return {
-        setting.name: RawValue(text, variable)
+        setting.name: RawValue(text, setting.env)
         for setting in SETTINGS
-        for variable in reversed(setting.variables)  # the documented variable takes precedence
-        if (text := read_env_variable(environment, variable))
+        if (text := read_env_variable(environment, setting.env))
     }
 
 
 def _from_file(path: Path) -> dict[str, RawValue]:
-    known = {key: setting for setting in SETTINGS for key in setting.toml_keys}
+    known = {setting.toml: setting for setting in SETTINGS if setting.toml}
     given: dict[str, RawValue] = {}
     # The same file may list synced folders and their limit, which `config.folders` reads.
     for key, value in _flatten_table(toml.read(path), sections=_section_names(known)):
         if key in {"sync", "bandwidth_limit"}:
             continue
+        if key in _RENAMED:
+            raise config_error(
+                f"{path}: {key} is no longer a setting; rename it to {_RENAMED[key]}"
+            )
         if key not in known:
-            documented = [setting.toml for setting in SETTINGS if setting.toml]
-            raise config_error(f"{path}: {unknown_name_message('setting', key, documented)}")
-        setting = known[key]
-        text = _as_text(setting, value, f"{path}: {key}")
-        if key == setting.toml or setting.name not in given:  # the documented key takes precedence
-            given[setting.name] = text
+            raise config_error(f"{path}: {unknown_name_message('setting', key, list(known))}")
+        given[known[key].name] = _as_text(known[key], value, f"{path}: {key}")
     return given
 
 
@@ -399,7 +406,9 @@ def _build_settings(given: Mapping[str, RawValue]) -> Settings:
         bandwidth_limit=values.parse_int(given["bandwidth_limit"], 0, MAX_BANDWIDTH),
         upload_limit=values.parse_int(given["upload_limit"], 0, MAX_BANDWIDTH),
         gc_interval=values.parse_int(given["gc_interval"], 0, 8760),
-        grave_retention=values.parse_duration(given["grave_retention"], 1, MAX_RETENTION_S),
+        tombstone_retention=values.parse_duration(
+            given["tombstone_retention"], 1, MAX_RETENTION_S
+        ),
         keep_versions=values.parse_duration(given["keep_versions"], 0, MAX_KEEP_S),
     )
 

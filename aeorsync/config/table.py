@@ -19,9 +19,6 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
     """One setting of a node."""
 
     name: str  # also the name of the field in `Settings`
-    # The name that users see, if it has replaced `name`. The flag, variable and TOML key with the
-    # old name keep working.
-    documented_name: str = ""
     # The flags, if they differ from the name with dashes. Empty for an advanced setting, which has
     # only a variable and a TOML key.
     other_flags: tuple[str, ...] | None = None
@@ -35,34 +32,18 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def flags(self) -> tuple[str, ...]:
         """Return all flags of the setting on the command line."""
-        usual = tuple(f"--{name.replace('_', '-')}" for name in self._names)
-        return usual if self.other_flags is None else self.other_flags
+        usual = f"--{self.name.replace('_', '-')}"
+        return (usual,) if self.other_flags is None else self.other_flags
 
     @property
     def flag(self) -> str:
-        """Return the documented long flag, or the environment variable if there is no flag."""
+        """Return the long flag, or the environment variable if there is no flag."""
         return next((flag for flag in self.flags if flag.startswith("--")), self.env)
 
     @property
     def env(self) -> str:
-        """Return the documented environment variable."""
-        return self.variables[0]
-
-    @property
-    def variables(self) -> tuple[str, ...]:
-        """Return all environment variables of the setting, the documented one first."""
-        return tuple(f"AEORSYNC_{name.upper()}" for name in self._names)
-
-    @property
-    def toml_keys(self) -> tuple[str, ...]:
-        """Return all dotted TOML keys of the setting, the documented one first."""
-        if self.documented_name:
-            return self.toml, self.toml.replace(self.documented_name, self.name)
-        return (self.toml,) if self.toml else ()
-
-    @property
-    def _names(self) -> tuple[str, ...]:
-        return (self.documented_name, self.name) if self.documented_name else (self.name,)
+        """Return the environment variable."""
+        return f"AEORSYNC_{self.name.upper()}"
 
 
 SETTINGS: Final = (
@@ -486,8 +467,7 @@ SETTINGS: Final = (
         kind=int,
     ),
     Setting(
-        name="grave_retention",
-        documented_name="tombstone_retention",
+        name="tombstone_retention",
         toml="storage.tombstone_retention",
         default="30d",
         help="Minimum time to keep deleted files (the trash) and their tombstones, like 30d, 12h "

@@ -87,7 +87,7 @@ FLAGS = {
     "bandwidth_limit": ("9", 9),
     "upload_limit": ("8", 8),
     "gc_interval": ("3", 3),
-    "grave_retention": ("3h", 10_800),
+    "tombstone_retention": ("3h", 10_800),
     "keep_versions": ("0", 0),
     "search": ("off", False),
     "thumbnails": ("off", False),

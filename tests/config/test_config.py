@@ -72,7 +72,7 @@ def test_unset_settings_have_the_documented_defaults() -> None:
         log_format="pretty",
         sync_interval=30,
         replace_after=600,
-        grave_retention=30 * 24 * 3600,
+        tombstone_retention=30 * 24 * 3600,
     )
 
 
@@ -137,7 +137,7 @@ def test_every_key_of_a_full_file_is_taken(tmp_path: Path) -> None:
         log_format="json",
         sync_interval=3600,
         replace_after=3600,
-        grave_retention=30 * 24 * 3600,
+        tombstone_retention=30 * 24 * 3600,
     )
 
 
@@ -248,7 +248,7 @@ INVALID_VALUES = {
     "data": ("name of a file", ["", "a\nb", "a\0b", "\x1b[2J"]),
     "name": ("not a name", ["a\x1b[2J"]),
     "log_format": ("pretty or json", ["xml"]),
-    "grave_retention": (
+    "tombstone_retention": (
         "like 30d, 12h",
         ["", "0s", "3651d", "10", "d", "1w", "-1d", "1.5h", "1h30m", "٣d"],
     ),
@@ -314,7 +314,7 @@ def test_a_number_is_taken_within_its_range_only(name: str, low: int, high: int)
     [("1s", 1), ("90m", 5400), ("12H", 43_200), (" 30d ", 2_592_000), ("3650d", 315_360_000)],
 )
 def test_a_time_is_a_number_with_a_unit(text: str, seconds: int) -> None:
-    assert load_settings(grave_retention=text).grave_retention == seconds
+    assert load_settings(tombstone_retention=text).tombstone_retention == seconds
 
 
 @pytest.mark.parametrize(
@@ -403,26 +403,16 @@ def test_a_tilde_is_the_home_folder(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "--database" in load_error(data="~nobody-of-that-name/x")
 
 
-@pytest.mark.parametrize("name", ["tombstone_retention", "grave_retention"])
-def test_tombstone_retention_is_accepted_under_both_names(tmp_path: Path, name: str) -> None:
-    [setting] = [one for one in SETTINGS if one.name == "grave_retention"]
-    assert f"--{name.replace('_', '-')}" in setting.flags
-    environment = {f"AEORSYNC_{name.upper()}": "2h"}
-    assert load_settings(environment).grave_retention == 7200
-    assert list(misspelled_variable_warnings(environment)) == []
-    assert (
-        load_settings(config=write_config(tmp_path, f'[storage]\n{name} = "3h"')).grave_retention
-        == 10_800
-    )
+def test_tombstone_retention_comes_from_a_variable_or_the_file(tmp_path: Path) -> None:
+    assert load_settings({"AEORSYNC_TOMBSTONE_RETENTION": "2h"}).tombstone_retention == 7200
+    file = write_config(tmp_path, '[storage]\ntombstone_retention = "3h"')
+    assert load_settings(config=file).tombstone_retention == 10_800
 
 
-def test_tombstone_retention_takes_precedence_over_its_old_name(tmp_path: Path) -> None:
-    environment = {"AEORSYNC_TOMBSTONE_RETENTION": "1h", "AEORSYNC_GRAVE_RETENTION": "2h"}
-    assert load_settings(environment).grave_retention == 3600
-    lines = ['tombstone_retention = "1h"', 'grave_retention = "2h"']
-    for ordered in (lines, lines[::-1]):
-        file = write_config(tmp_path, "\n".join(("[storage]", *ordered)))
-        assert load_settings(config=file).grave_retention == 3600
+def test_the_former_name_of_tombstone_retention_is_refused(tmp_path: Path) -> None:
+    assert "AEORSYNC_TOMBSTONE_RETENTION" in load_error({"AEORSYNC_GRAVE_RETENTION": "365d"})
+    file = write_config(tmp_path, '[storage]\ngrave_retention = "365d"')
+    assert "rename it to storage.tombstone_retention" in load_error(config=file)
 
 
 def test_the_numbers_of_the_failure_detector_come_from_a_variable_or_a_table(

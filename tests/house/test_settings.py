@@ -38,8 +38,8 @@ def test_every_setting_but_the_file_itself_is_a_field() -> None:
 def test_no_two_settings_share_a_flag_a_variable_or_a_key() -> None:
     for names in (
         [flag for setting in SETTINGS for flag in setting.flags],
-        [variable for setting in SETTINGS for variable in setting.variables],
-        [key for setting in SETTINGS for key in setting.toml_keys],
+        [setting.env for setting in SETTINGS],
+        [setting.toml for setting in SETTINGS if setting.toml],
     ):
         assert len(names) == len(set(names))
 

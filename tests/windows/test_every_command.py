@@ -26,9 +26,6 @@ NOT_RUN_HERE = {
     "test_node.py runs it": ("start",),
     "test_file_commands.py runs it": ("shell",),
     "test_install_and_first_use.py runs it": ("check-system",),
-    "it is an alias of a snapshots command": (
-        *("snapshot list", "snapshot create", "snapshot delete", "snapshot restore"),
-    ),
 }
 PASSPHRASE = "pässword 🙂"
 _RUN_COMMANDS = """

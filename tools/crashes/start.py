@@ -81,7 +81,7 @@ def make_settings(base: Path, *, has_file: bool = False, joins: bool = False) ->
         jwt_expiry=3600,
         log_format="json",
         sync_interval=30,
-        grave_retention=3600,
+        tombstone_retention=3600,
     )
 
 

@@ -278,7 +278,7 @@ class CommandRoute(Route):
         return skipped if done.returncode else []
 
     def share(self, path: str, *, is_upload: bool) -> tuple[str, str]:
-        made = json.loads(self.run("share", path, "--json", *(["--hand-in"] * is_upload)))
+        made = json.loads(self.run("share", path, "--json", *(["--upload"] * is_upload)))
         return made["key_id"], made["url"]
 
     def purge(self, path: str, *, is_past_only: bool) -> bool:

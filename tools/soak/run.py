@@ -122,7 +122,7 @@ class Run:
         settings = self._settings
         async with contextlib.AsyncExitStack() as stack:
             self._say(f"starting {settings.nodes} nodes in {self._work}")
-            flags = ("--grave-retention", "5m", "--sync-interval", "10")
+            flags = ("--tombstone-retention", "5m", "--sync-interval", "10")
             ring = await _started(stack, lambda: Ring(self._work, settings.nodes, *flags))
             seed = self._seed()
             self._folders = await _started(

@@ -214,7 +214,7 @@ def revoke(
     name: KeyArgument,
     *,
     with_descendants: Annotated[
-        bool, flag("--with-descendants --with-made", "Also revoke all keys created with this key.")
+        bool, flag("--with-descendants", "Also revoke all keys created with this key.")
     ] = False,
     yes: YesOption = False,
     caller: RequestOptions,

@@ -72,7 +72,7 @@ class LinkOptions:
     """The options that configure a public link."""
 
     upload: Annotated[
-        bool, flag("--upload --hand-in", "Create an upload link. Visitors cannot see any files.")
+        bool, flag("--upload", "Create an upload link. Visitors cannot see any files.")
     ] = False
     title: Annotated[
         str | None,
@@ -94,7 +94,7 @@ class LinkOptions:
     ] = None
     quota: Annotated[
         str | None,
-        option("--quota --space SIZE", "With --upload: maximum total size. (default: 10GB)"),
+        option("--quota SIZE", "With --upload: maximum total size. (default: 10GB)"),
     ] = None
 
     def request_body(self, path: str) -> dict[str, object]:

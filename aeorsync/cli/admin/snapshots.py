@@ -57,9 +57,6 @@ def snapshots() -> None:
     """Create, list and restore snapshots of a running node's files."""
 
 
-commands.add_typer(snapshots, name="snapshot", epilog=EPILOG)
-
-
 @snapshots.command("list")
 def list_snapshots(*, caller: RequestOptions) -> None:
     """List the snapshots, oldest first."""

@@ -259,7 +259,7 @@ async def _start(
     )
     await blocking.run(_record_service_url, settings, data, port)
     bus, counters = _register_commit_listeners(data)
-    data.accounts.tombstone_retention_ms = int(1000 * settings.grave_retention)
+    data.accounts.tombstone_retention_ms = int(1000 * settings.tombstone_retention)
     seal = seal_secret(data.key)
     aeordb_book = await blocking.run(_open_aeordb_peer_book, folder)
     stack.push_async_callback(blocking.run, aeordb_book.close)
@@ -278,7 +278,7 @@ async def _start(
         facts=replace(own_metadata(settings, port), signed_node_key=signed_node_key),
         stats=sync_stats,
         commits=bus,
-        tombstone_retention_s=settings.grave_retention,
+        tombstone_retention_s=settings.tombstone_retention,
         dial=dialer(tls.trust),
         defaults=PeerConnectionDefaults(
             settings.compression,

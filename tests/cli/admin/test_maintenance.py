@@ -4,6 +4,7 @@ import json
 import sqlite3
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -174,3 +175,16 @@ def test_without_a_data_folder_the_error_points_to_the_api(aeorsync: Call, tmp_p
     for command in (("gc",), ("verify",), ("export", tmp_path / "file")):
         refused = aeorsync(*command, "-D", tmp_path, code=Exit.DATA_UNUSABLE)
         assert "POST /system/gc" in refused.err
+
+
+@pytest.mark.parametrize("command", ["start", "gc", "verify"])
+def test_the_former_retention_variable_stops_a_command_before_it_changes_anything(
+    aeorsync: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str
+) -> None:
+    # If it were ignored, a year of trash would expire after the default of 30 days.
+    monkeypatch.setenv("AEORSYNC_GRAVE_RETENTION", "365d")
+    monkeypatch.setattr("aeorsync.node.server.node.run", Mock(side_effect=AssertionError))
+    data = tmp_path / "new"
+    refused = aeorsync(command, "-D", str(data), code=Exit.CONFIG)
+    assert "AEORSYNC_TOMBSTONE_RETENTION" in refused.err
+    assert not data.exists()

@@ -172,7 +172,10 @@ def test_keys_are_made_listed_renamed_and_revoked_by_commands(run: Run, node: No
     child = made(run, "child", "--key", key)
     assert status(node, child, "/files/") == 200
     assert b"visitor" in run("keys", "rename", "guest", "visitor").stdout
-    assert told(run("keys", "revoke", guest["key_id"][:8], "--with-made", "--json"))["others"] == 1
+    assert (
+        told(run("keys", "revoke", guest["key_id"][:8], "--with-descendants", "--json"))["others"]
+        == 1
+    )
     assert {status(node, key), status(node, child)} == {401}
     assert (len(listed(run)), len(listed(run, "--revoked"))) == (1, 3)
     assert b"revoked" in run("keys", "list", "--revoked").stdout

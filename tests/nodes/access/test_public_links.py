@@ -29,7 +29,7 @@ def test_public_link_works_on_every_node(tmp_path: Path, node: NodeProcess, run:
         assert curl("-u", ":sesame", file) == b"Monday"
         assert b"AUTH_REQUIRED" in curl(file)
 
-        inbox = told(run("share", "/inbox", "--hand-in", "--json"))["url"]
+        inbox = told(run("share", "/inbox", "--upload", "--json"))["url"]
         place = inbox.replace(node.url, other.url) + "/a.txt"
         wait_until(lambda: b"handed_in" in curl("-T", "-", place, data=b"mine"))
         await_idle(node, other)

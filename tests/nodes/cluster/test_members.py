@@ -28,7 +28,7 @@ from tests.support.nodes.processes import (
 )
 from tests.support.seeded import seeded_bytes
 
-SHORT = (*SOON, "--grave-retention", "3s")
+SHORT = (*SOON, "--tombstone-retention", "3s")
 
 
 @pytest.fixture(scope="module")
@@ -247,7 +247,7 @@ def test_node_with_a_lost_signing_key_recommends_a_command_that_keeps_its_files(
 
 
 def test_node_that_leaves_continues_alone_with_all_its_files(tmp_path: Path) -> None:
-    flags = (*SOON, "--grave-retention", "2s")
+    flags = (*SOON, "--tombstone-retention", "2s")
     with pair(tmp_path, *flags) as (a, b):
         a.put("/x")
         b.put("/y")

@@ -220,7 +220,7 @@ def test_a_merge_can_be_undone_and_overlapping_edits_stay_in_conflict(
 
 def test_base_version_of_a_conflict_is_found_in_a_snapshot(run: Run, node: NodeProcess) -> None:
     run("put", "-", "/base/x", give=b"a\nb\nc\n")
-    run("snapshot", "create", "begin")
+    run("snapshots", "create", "begin")
     base = node.request("HEAD", "/files/base/x").headers["etag"]
     node.put("/base/x", b"a\nB\nc\n")
     node.request("PUT", "/files/base/x", content=b"C", headers={"X-AeorSync-Base": base})

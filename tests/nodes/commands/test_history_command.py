@@ -188,7 +188,7 @@ def test_changes_are_tried_in_a_fork(run: Run) -> None:
 
 def test_snapshot_version_is_read_and_restored(run: Run) -> None:
     run("put", "-", "/past/a", give=b"old")
-    run("snapshot", "create", "then")
+    run("snapshots", "create", "then")
     run("put", "-", "/past/a", give=b"new")
     assert run("cat", "/past/a", "--snapshot", "then").stdout == b"old"
     assert [

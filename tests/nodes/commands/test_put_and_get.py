@@ -214,7 +214,7 @@ def test_unsupported_files_are_listed_and_the_rest_is_uploaded(run, here, base):
 def test_forks_and_snapshots_have_folders_too(run, here, base):
     fill(here / "many")
     run("put", "many", base)
-    run("snapshot", "create", "folders")
+    run("snapshots", "create", "folders")
     run("fork", "create", "folders")
     (here / "many/d1/f1.txt").write_text("an edit")
     run("put", "many", base, "--fork", "folders")
@@ -234,7 +234,7 @@ def test_restrictive_permissions_are_preserved_also_from_a_snapshot(run, here, b
         (here / "safe" / name).chmod(mode)
     (here / "safe").chmod(0o700)
     run("put", ".", base)
-    run("snapshot", "create", "private")
+    run("snapshots", "create", "private")
     for option in ((), ("--snapshot", "private")):
         back = here / f"back{len(option)}"
         run("get", base, "-o", back.name, *option)

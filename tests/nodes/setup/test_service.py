@@ -161,7 +161,7 @@ def test_service_accepts_every_setting(tmp_path: Path) -> None:
             "reject_local_writes": "off", "jwt_expiry": "60", "sync_interval": "1",
             "failure_detector": "", "replace_after": "10", "auto_sync": "on",
             "consistency": "eventual", "ack_timeout": "1", "compression": "gzip",
-            "bandwidth_limit": "1000", "gc_interval": "1", "grave_retention": "1d",
+            "bandwidth_limit": "1000", "gc_interval": "1", "tombstone_retention": "1d",
             "upload_limit": "1000",
             "keep_versions": "1d", "announce": "off", "thumbnails": "auto",
             "public_port": str(free_port()), "acme_directory": "https://acme.example/dir",

@@ -202,7 +202,7 @@ def hosts() -> Iterator[NamespacePair]:
         hosts.remove()
 
 
-SHORT = (*SOON, "--grave-retention", "3s")
+SHORT = (*SOON, "--tombstone-retention", "3s")
 
 
 @contextmanager
