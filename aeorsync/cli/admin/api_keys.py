@@ -190,7 +190,7 @@ def create(
         confirm(question, assume_yes=root)
     elif root:
         raise CommandError("only a root key without rules can create root keys", Exit.NODE_REFUSED)
-    body: dict[str, object] = {"rules": api_rules, **rules.follow_field()}
+    body: dict[str, object] = {"rules": api_rules, **rules.rule_fields()}
     if label is not None:
         body["label"] = label
     if days is not None:

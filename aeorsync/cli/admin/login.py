@@ -125,31 +125,44 @@ def login(
     name = _profile_name(profile)
     if warning := user.installation_warning():
         print_warning(warning)
-    given = values.RawValue(DEFAULT_URL if url is None else url, "URL")
-    if _is_url(given):
-        values.parse_url(given)  # before the prompt
+    address = _parse_address(url)  # before the prompt
     reject_incompatible_flags("--user", {"--key": person and key})
     if person is None and key is None:
-        is_plain = cluster_ca is None and fingerprint is None
-        revoked = _find_revoked_server_login(url, profile) if is_plain else None
-        if revoked is None or not sys.stdin.isatty():  # a script may still send another key
-            person, key = _ask_name_or_secret(mentions_keys=_is_url(given))
+        has_trust_options = cluster_ca is not None or fingerprint is not None
+        revoked = None if has_trust_options else _find_revoked_server_login(url, profile)
+        is_script = not sys.stdin.isatty()
+        if revoked is None or is_script:  # a script may still send another key
+            person, key = _ask_name_or_secret(mentions_keys=_is_url(address))
         if revoked is not None and not key:
             _renew_server_login(revoked, as_json=as_json)
             return
     secret = (key or "").strip()
     is_code = looks_like_code(secret)
     is_api_key = person is None and not is_code
-    with _obtain_key(given, secret, person, cluster_ca, fingerprint) as node:
+    with _obtain_key(address, secret, person, cluster_ca, fingerprint) as node:
         _store_login(
             name, node, is_named=profile is not None, is_api_key=is_api_key, as_json=as_json
         )
-        if is_code and not as_json:
-            offer_password(node)
-        if sys.stdin.isatty() and not (is_api_key or as_json):
-            from aeorsync.cli.devices.add import offer_home  # noqa: PLC0415
+        if not (is_api_key or as_json):
+            _offer_setup(node, has_used_code=is_code)
 
-            offer_home(node)
+
+def _parse_address(url: str | None) -> values.RawValue:
+    """Return the URL or host that the user gave, or the default. Refuses an invalid URL."""
+    address = values.RawValue(DEFAULT_URL if url is None else url, "URL")
+    if _is_url(address):
+        values.parse_url(address)
+    return address
+
+
+def _offer_setup(node: TargetNode, *, has_used_code: bool) -> None:
+    """In a terminal, offer a person who has signed in a password and their own folder."""
+    if has_used_code:
+        offer_password(node)
+    if sys.stdin.isatty():
+        from aeorsync.cli.devices.add import offer_home  # noqa: PLC0415
+
+        offer_home(node)
 
 
 def _find_revoked_server_login(url: str | None, profile: str | None) -> Profile | None:

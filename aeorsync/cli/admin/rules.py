@@ -20,6 +20,7 @@ from aeorsync.cli.printing import print_warning
 from aeorsync.config.requests import send_request
 from aeorsync.config.settings import TargetNode
 from aeorsync.core.auth.access import subtree_rules
+from aeorsync.core.dicts import without_none
 from aeorsync.core.paths import parse, to_names
 from aeorsync.errors import AeorError
 from aeorsync.runtime.redact import escape_unprintable
@@ -78,12 +79,13 @@ class AccessOptions:
             hidden = absolute_paths(self.deny)
             if "/" not in hidden:
                 return {"hide": hidden}
-        rules = self.to_api_rules()
-        return {} if rules is None else {"rules": rules, **self.follow_field()}
+        return self.rule_fields()
 
-    def follow_field(self) -> dict[str, object]:
-        """Return the request field that makes the denials follow their files and folders."""
-        return {"follow": absolute_paths(self.deny)} if self.deny else {}
+    def rule_fields(self) -> dict[str, object]:
+        """Return the request fields that set the rules. Denials follow their files and folders."""
+        rules = self.to_api_rules()
+        followed = absolute_paths(self.deny) if self.deny else None
+        return without_none({"rules": rules, "follow": followed})
 
 
 def absolute_paths(arguments: Iterable[str]) -> list[str]:

@@ -32,6 +32,7 @@ from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.requests import JsonResponse, send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
+from aeorsync.core.dicts import without_none
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
@@ -105,8 +106,7 @@ def add(
     caller: RequestOptions,
 ) -> None:
     """Create a user. The rules limit what all of the user's keys may do."""
-    body = {"username": name, **_request_fields(notes, rules.to_api_rules())}
-    body |= rules.follow_field()
+    body = {"username": name, **_request_fields(notes), **rules.rule_fields()}
     user: JsonOf[UserReply] = caller.request("POST", "/system/users", body)
     key: JsonOf[KeyMade] | None = None
     if with_key is not None:
@@ -158,14 +158,8 @@ def change(  # noqa: PLR0913  # its options
 ) -> None:
     """Change a user. Rules replace all existing rules, but --deny alone only hides a path."""
     node = caller.node
+    body = _patch_body(notes, rules, name=name, enable=enable, no_rules=no_rules)
     api_rules = rules.to_api_rules()
-    if no_rules and api_rules is not None:
-        raise UsageError("give rules, or --no-rules, not both")
-    body = _request_fields(notes, [] if no_rules else None) | rules.patch_fields()
-    if name is not None:
-        body["username"] = name
-    if enable is not None:
-        body["is_active"] = enable
     if path is not None:
         _check_folder_path(path, has_folder_flag=folder)
     # These options are not fields of the user's record. Each has a request of its own.
@@ -183,7 +177,7 @@ def change(  # noqa: PLR0913  # its options
             limiting.append(reply)
     else:
         reply = caller.request("GET", url_path)
-    lines = []
+    lines: list[RenderableType] = []
     if admin:
         lines.append(_make_administrator(node, reply["username"]))
     elif admin is False:
@@ -194,16 +188,35 @@ def change(  # noqa: PLR0913  # its options
         lines.append(_give_folder(node, reply["username"], path))
     if sso_subject is not None:
         limiting.append(_link_sso_account(node, reply["user_id"], sso_subject))
-        lines.append(Text(f"The account was {'linked' if sso_subject else 'unlinked'}."))
+        action = "linked" if sso_subject else "unlinked"
+        lines.append(Text(f"The account was {action}."))
 
-    report = merge_reports(*limiting)
-    caller.show(
-        {**reply, "unconfirmed": report} if report else reply,
-        lambda _: [_users_table([escape_json(reply)]), *lines] if body else lines,
-    )
+    if body:
+        lines.insert(0, _users_table([escape_json(reply)]))
+    unconfirmed = merge_reports(*limiting)
+    result: JsonResponse = {**reply, "unconfirmed": unconfirmed} if unconfirmed else reply
+    caller.show(result, lambda _: lines)
     warn_of_unmatched_denials(node, api_rules)
     advise_denying_folders(node, absolute_paths(rules.deny or ()))
     warn_of_unconfirmed_nodes(*limiting)
+
+
+def _patch_body(
+    details: UserDetails,
+    rules: AccessOptions,
+    *,
+    name: str | None,
+    enable: bool | None,
+    no_rules: bool,
+) -> dict[str, object]:
+    """Return the fields of a user's record that the options change."""
+    rule_fields = rules.patch_fields()
+    if no_rules:
+        if rule_fields:
+            raise UsageError("give rules, or --no-rules, not both")
+        rule_fields = {"rules": []}
+    other_fields = without_none({"username": name, "is_active": enable})
+    return {**_request_fields(details), **rule_fields, **other_fields}
 
 
 def _check_folder_path(path: str, *, has_folder_flag: bool) -> None:
@@ -298,15 +311,13 @@ def suggest_user(node: TargetNode, name: str) -> str:
     return suggest_username(name, names)
 
 
-def _request_fields(details: UserDetails, rules: list[dict[str, str]] | None) -> dict[str, object]:
+def _request_fields(details: UserDetails) -> dict[str, object]:
     """Return the options that were given, keyed by their API field names."""
     fields: dict[str, object] = {}
     if details.email is not None:
         fields["email"] = details.email or None
     if details.tag is not None:
         fields["tags"] = [one for one in details.tag if one]
-    if rules is not None:
-        fields["rules"] = rules
     return fields
 
 
