@@ -18,7 +18,6 @@ from uuid import UUID
 from msgspec.structs import replace
 
 from aeorsync.cli.admin import lost_nodes, rotate_key
-from aeorsync.cli.admin.key_file import KeyFile
 from aeorsync.cli.admin.replace_key import ImportOptions, replace_key
 from aeorsync.config.values import CommandError, Exit
 from aeorsync.core.auth.api_keys import KeyRule
@@ -30,6 +29,7 @@ from aeorsync.node.api.web.startup_gate import StartupGate
 from aeorsync.node.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.node.cluster.rotation.completion import SUCCESSIONS
 from aeorsync.node.cluster.rotation.follower import RotationFollower
+from aeorsync.node.operations.key_file import KeyFile
 from aeorsync.node.server import open_data as opening
 from aeorsync.node.server.open_data import OpenedData
 from aeorsync.node.storage.access.accounts import Accounts

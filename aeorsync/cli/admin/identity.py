@@ -53,7 +53,7 @@ Skip this if another machine still runs as that node from a copy of this folder.
 def _find_own_data() -> Path:
     """Return the data folder of this server. Fails if it has none, so that none is created."""
     # Imported here: help and usage errors do not need the stores.
-    from aeorsync.cli.admin.maintenance_work import find_data_folder  # noqa: PLC0415
+    from aeorsync.node.operations.maintenance import find_data_folder  # noqa: PLC0415
 
     folder = find_data_folder(None)
     folder.check_initialized()
@@ -102,7 +102,7 @@ def export_key(
     After a rotation, the file also says what a node that imports it must revoke.
     """
     # Imported here: help and usage errors do not need it.
-    from aeorsync.cli.admin.key_file import export_key_file  # noqa: PLC0415
+    from aeorsync.node.operations.key_file import export_key_file  # noqa: PLC0415
     from aeorsync.node.storage.data_folder import DataFolder  # noqa: PLC0415
     from aeorsync.runtime.durable import write_atomically  # noqa: PLC0415
 
@@ -176,8 +176,8 @@ def import_key(  # noqa: PLR0913  # one flag per setting
     given = {"store": store, "postgres": postgres, "s3": s3, "auth": auth, "config": config}
     settings = load({**given, "data": str(data or _find_own_data())})
     # Imported here: help and usage errors do not need the stores.
-    from aeorsync.cli.admin.key_file import read_key_file  # noqa: PLC0415
     from aeorsync.cli.admin.replace_key import ImportOptions, replace_key  # noqa: PLC0415
+    from aeorsync.node.operations.key_file import read_key_file  # noqa: PLC0415
 
     must_revoke = bool(revoke or keep or lost)
     options = ImportOptions(must_revoke, keep or [], lost or [], yes, as_json)

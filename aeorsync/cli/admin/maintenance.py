@@ -139,6 +139,6 @@ def import_(
 
 def _import_work_module() -> ModuleType:
     # Imported here: help and usage errors do not need the store.
-    from aeorsync.cli.admin import maintenance_work  # noqa: PLC0415
+    from aeorsync.node.operations import maintenance as maintenance_work  # noqa: PLC0415
 
     return maintenance_work

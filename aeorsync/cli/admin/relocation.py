@@ -22,7 +22,6 @@ from typing import Final, NamedTuple
 
 import typer
 
-from aeorsync.cli.admin.maintenance_work import show_progress
 from aeorsync.cli.devices.local_node import start_service
 from aeorsync.cli.devices.service_command import ServiceName, start_installed, stop_installed
 from aeorsync.cli.output.confirm import confirm
@@ -35,6 +34,7 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.errors import CorruptError, DiskFullError, StartupError
 from aeorsync.node.operations.data_link import reject_whole_disk, switch_data_link
+from aeorsync.node.operations.maintenance import show_progress
 from aeorsync.node.operations.server_login import store_login
 from aeorsync.node.storage import rotation_files
 from aeorsync.node.storage.access.accounts import Accounts, new_root_key

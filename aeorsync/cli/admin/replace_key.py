@@ -8,8 +8,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 from rich.text import Text
 
-from aeorsync.cli.admin import lost_nodes, remaining_tasks
-from aeorsync.cli.admin.key_file import KeyFile
+from aeorsync.cli.admin import lost_nodes
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.node_requests import print_response
 from aeorsync.cli.output.confirm import confirm
@@ -23,6 +22,8 @@ from aeorsync.node.cluster.members.join import count_cluster_contents
 from aeorsync.node.cluster.rotation.cleanup import apply_cleanup
 from aeorsync.node.cluster.rotation.completion import prepare_for_devices, record_cleanup
 from aeorsync.node.cluster.rotation.pins import list_other_members
+from aeorsync.node.operations import remaining_tasks
+from aeorsync.node.operations.key_file import KeyFile
 from aeorsync.node.server.open_shared import open_shared_store
 from aeorsync.node.storage.access.accounts import new_root_key
 from aeorsync.node.storage.data_folder import (

@@ -13,7 +13,7 @@ from typing import Final, Literal, NamedTuple
 
 from rich.text import Text
 
-from aeorsync.cli.admin import lost_nodes, remaining_tasks
+from aeorsync.cli.admin import lost_nodes
 from aeorsync.cli.node_requests import print_response
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import print_lines
@@ -32,6 +32,7 @@ from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import AeorError, StartupError, UnavailableError
 from aeorsync.node.cluster.rotation.completion import complete_rotation
 from aeorsync.node.cluster.rotation.pins import observe_members, record_node_key_change
+from aeorsync.node.operations import remaining_tasks
 from aeorsync.node.storage.access.accounts import new_root_key
 from aeorsync.node.storage.backup.inspection import inspect_running_node
 from aeorsync.node.storage.data_folder import DataFolder, open_repository

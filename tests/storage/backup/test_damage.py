@@ -14,7 +14,7 @@ import pytest
 import typer
 
 from aeorsync.cli.admin import backup as commands
-from aeorsync.cli.admin import maintenance_work, relocation
+from aeorsync.cli.admin import relocation
 from aeorsync.config.values import CommandError
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.merge import decode_winner
@@ -22,6 +22,7 @@ from aeorsync.core.paths import TreePath, to_key
 from aeorsync.errors import BadRequestError, CorruptError, StartupError
 from aeorsync.node.adapters.aeordb.state_store import AeordbStateStore, PullProgress
 from aeorsync.node.cluster.placement.confirmations import HISTORY_FETCHED_FOR
+from aeorsync.node.operations import maintenance as maintenance_work
 from aeorsync.node.storage.backup.checking import ANY_AGE
 from aeorsync.node.storage.backup.copying import copy_folder
 from aeorsync.node.storage.backup.destination import ORIGIN, mark_backup, open_backup

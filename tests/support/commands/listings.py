@@ -38,7 +38,7 @@ NOT_LISTINGS = re.compile(
     # This writes test files and uses no server; tests/cli/test_check_system.py runs it.
     r"|check-system\b"
     r"|notify\b"  # tests/nodes/cluster/test_notifications.py runs it
-    r"|backup\b"  # tests/cli/admin/test_backup.py runs it
+    r"|backup\b"  # tests/operations/test_backup.py runs it
     r"|help all\b"  # tests/cli/test_main.py runs it
     # These run until they are stopped, open a browser, or need a stopped node.
     r"|(console|desktop|events|shell|top|verify)\b|.*--watch"

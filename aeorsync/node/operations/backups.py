@@ -6,13 +6,13 @@ from copy import copy
 from pathlib import Path
 from typing import NamedTuple
 
-from aeorsync.cli.admin.maintenance_work import find_data_folder, show_progress
 from aeorsync.cli.output.text import print_json
 from aeorsync.cli.printing import print_text, print_warning
 from aeorsync.cli.start import warn_if_in_synced_folder
 from aeorsync.config.settings import Exit
 from aeorsync.errors import CorruptError, StartupError
 from aeorsync.node.cluster.peers.records import load_connections
+from aeorsync.node.operations.maintenance import find_data_folder, show_progress
 from aeorsync.node.storage.backup.activation import startable_database
 from aeorsync.node.storage.backup.copying import copy_folder
 from aeorsync.node.storage.backup.destination import (

@@ -7,13 +7,13 @@ from pathlib import Path
 
 from rich.text import Text
 
-from aeorsync.cli.admin.maintenance_work import show_progress
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.printing import print_text
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.config.values import config_error
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import AeorError, BusyError, StartupError
+from aeorsync.node.operations.maintenance import show_progress
 from aeorsync.node.server.open_shared import open_shared_store, require_shared_store_support
 from aeorsync.node.storage.access.accounts import new_root_key
 from aeorsync.node.storage.data_folder import DataFolder, Identity, read_identity, write_identity

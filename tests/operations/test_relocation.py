@@ -10,13 +10,14 @@ from unittest.mock import Mock
 import pytest
 import typer
 
-from aeorsync.cli.admin import backup_work, relocation
+from aeorsync.cli.admin import relocation
 from aeorsync.config.target import stored_key
 from aeorsync.config.values import CommandError
 from aeorsync.core.auth.people import PasswordRecord
 from aeorsync.core.dots import author_mark_of_key
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import StartupError
+from aeorsync.node.operations import backups as backup_work
 from aeorsync.node.storage.access.accounts import Accounts, new_root_key
 from aeorsync.node.storage.backup.activation import SERVICE_URL
 from aeorsync.node.storage.commit.intent import Intent

@@ -10,11 +10,12 @@ from unittest.mock import Mock
 import pytest
 import typer
 
-from aeorsync.cli.admin import backup, maintenance_work
+from aeorsync.cli.admin import backup
 from aeorsync.core.internal_files import classify_folder
 from aeorsync.errors import StartupError
 from aeorsync.node.api.state.backups import BackupMonitor
 from aeorsync.node.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
+from aeorsync.node.operations import maintenance as maintenance_work
 from aeorsync.runtime.clock import SystemClock
 from tests.storage.stores import flip_bit, pack_files
 from tests.support.storage.backups import (
