@@ -10,12 +10,11 @@ from unittest.mock import Mock
 import pytest
 import typer
 
-from aeorsync.cli.admin import backup
+from aeorsync.cli.admin import backup, maintenance
 from aeorsync.core.internal_files import classify_folder
 from aeorsync.errors import StartupError
 from aeorsync.node.api.state.backups import BackupMonitor
 from aeorsync.node.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
-from aeorsync.node.operations import maintenance as maintenance_work
 from aeorsync.runtime.clock import SystemClock
 from tests.storage.stores import flip_bit, pack_files
 from tests.support.storage.backups import (
@@ -133,7 +132,7 @@ def test_verify_recommends_the_backups_copy_of_a_damaged_file(
     pack = pack_files(data)[-1]
     flip_bit(pack, pack.read_bytes().index(b"first"))
     with pytest.raises(typer.Exit):
-        maintenance_work.verify(str(data), repair=False, as_json=False)
+        maintenance.verify(data=str(data), repair=False, as_json=False)
     words = shlex.split(capsys.readouterr().out.rpartition("aeorsync ")[2])
     assert words == ["backup", "get", str(usb), "/a", "-o", "recovered/"]
 
@@ -146,7 +145,7 @@ def test_the_recommended_command_escapes_the_name_of_a_damaged_file(
     pack = pack_files(data)[-1]
     flip_bit(pack, pack.read_bytes().index(b"reversed"))
     with pytest.raises(typer.Exit):
-        maintenance_work.verify(str(data), repair=False, as_json=False)
+        maintenance.verify(data=str(data), repair=False, as_json=False)
     assert "\u202e" not in capsys.readouterr().out
 
 
@@ -158,7 +157,7 @@ def test_verify_does_not_recommend_starting_a_backup(
     pack = pack_files(usb)[-1]
     flip_bit(pack, pack.read_bytes().index(b"first"))
     with pytest.raises(typer.Exit):
-        maintenance_work.verify(str(usb), repair=repair, as_json=False)
+        maintenance.verify(data=str(usb), repair=repair, as_json=False)
     assert "Start the node" not in capsys.readouterr().out
 
 
@@ -179,7 +178,7 @@ def test_a_run_and_a_check_count_the_files_that_a_backup_lacks(
     said = " ".join(capsys.readouterr().out.split())
     assert "lacks 2 files" in said
     assert "up to date" not in said
-    maintenance_work.verify(str(partial_backup), repair=False, as_json=False)
+    maintenance.verify(data=str(partial_backup), repair=False, as_json=False)
     assert "this backup lacks 2 files" in capsys.readouterr().out
 
 

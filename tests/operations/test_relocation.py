@@ -10,6 +10,7 @@ from unittest.mock import Mock
 import pytest
 import typer
 
+from aeorsync.cli.admin import backup as backup_commands
 from aeorsync.cli.admin import relocation
 from aeorsync.config.target import stored_key
 from aeorsync.config.values import CommandError
@@ -17,7 +18,8 @@ from aeorsync.core.auth.people import PasswordRecord
 from aeorsync.core.dots import author_mark_of_key
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import StartupError
-from aeorsync.node.operations import backups as backup_work
+from aeorsync.node.operations import copies, folder_move
+from aeorsync.node.operations import restore as restoring
 from aeorsync.node.storage.access.accounts import Accounts, new_root_key
 from aeorsync.node.storage.backup.activation import SERVICE_URL
 from aeorsync.node.storage.commit.intent import Intent
@@ -88,9 +90,7 @@ def data(tmp_path, monkeypatch):
     folder.save_signing_key(folder.generate_signing_key())
     with closing(open_repository(folder, 1)) as repository:
         SERVICE_URL.write(repository, URL)
-    backup_work.init(
-        str(folder.path), tmp_path / "usb", same_disk=True, manual=False, as_json=False
-    )
+    backup_commands.init(tmp_path / "usb", data=str(folder.path), same_disk=True)
     return folder.path
 
 
@@ -104,8 +104,9 @@ def test_an_interrupted_command_is_finished_by_repeating_it(data, tmp_path, step
             restore(tmp_path / "usb", str(tmp_path / target))
 
     key = (data / "signing.key").read_bytes()
+    operation = folder_move if target == "moved" else restoring
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(relocation, step, lambda *_, **__: 1 / 0)
+        patch.setattr(copies if step == "copy_folder" else operation, step, lambda *_, **__: 1 / 0)
         with pytest.raises(ZeroDivisionError):
             run()
     assert startable(tmp_path) == (set() if step == "activate" else {"aeorsync"})
@@ -284,8 +285,8 @@ def test_backups_resume_as_requested_after_restoring_an_older_generation(
     back_up(data, tmp_path / "older")
     back_up(write_files(data, {"/newer": b"newer"}), usb)
     restore(tmp_path / "older", None)
-    run = partial(backup_work.run, str(data), usb, as_json=False)
-    init = partial(backup_work.init, str(data), usb, same_disk=True, as_json=False)
+    run = partial(backup_commands.run, usb, data=str(data), as_json=False)
+    init = partial(backup_commands.init, usb, data=str(data), same_disk=True, as_json=False)
     commands = {
         "init": partial(init, manual=False),
         "init --manual": partial(init, manual=True),
@@ -319,7 +320,7 @@ def test_a_move_and_a_run_warn_about_a_shared_disk(data, tmp_path, capsys):
     warnings = " ".join(capsys.readouterr().err.split())
     assert "own disk" in warnings
     assert "same disk as the backup" in warnings
-    backup_work.run(str(data), tmp_path / "usb", force=False, as_json=False)
+    backup_commands.run(tmp_path / "usb", data=str(data), force=False, as_json=False)
     assert "own disk" in " ".join(capsys.readouterr().err.split())
 
 
@@ -331,7 +332,9 @@ def test_neither_a_node_nor_its_backup_goes_into_memory(data, tmp_path):
         with pytest.raises(StartupError, match="is in memory"):
             move(None, memory / "new")
         with pytest.raises(StartupError, match="is in memory"):
-            backup_work.init(str(data), memory / "b", same_disk=False, manual=False, as_json=False)
+            backup_commands.init(
+                memory / "b", data=str(data), same_disk=False, manual=False, as_json=False
+            )
         assert not any(memory.iterdir())
 
 
@@ -354,7 +357,9 @@ def test_moving_back_never_renames_a_folder_that_is_in_use(data, tmp_path, conte
     if content == "node":
         move(None, first / "data")
     elif content == "backup":
-        backup_work.init(str(data), first / "usb", same_disk=True, manual=False, as_json=False)
+        backup_commands.init(
+            first / "usb", data=str(data), same_disk=True, manual=False, as_json=False
+        )
     else:
         (first / "meta.sqlite3.moved").unlink()
     with pytest.raises(StartupError, match="contains other files"):
@@ -486,7 +491,7 @@ def test_a_restore_that_lacks_files_counts_them_and_does_not_report_success(
 ):
     write_files(data, {"/films/here": b"here", "/films/away": b"away"})
     leave_to_other_nodes(data, "/films/away")
-    backup_work.run(str(data), tmp_path / "usb", force=False, as_json=False)
+    backup_commands.run(tmp_path / "usb", data=str(data), force=False, as_json=False)
     with pytest.raises(typer.Exit) as failure:
         restore(tmp_path / "usb", str(tmp_path / target))
     assert "The backup lacks 1 file" in read_warnings(capsys)

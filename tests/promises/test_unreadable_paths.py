@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.admin.lost_nodes import replace_root_key_file
 from aeorsync.config import folders
 from aeorsync.device.folder.ledger.registry import FolderRecord
 from aeorsync.device.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.device.folder.on_demand.status import find_unsent
 from aeorsync.errors import AeorError
+from aeorsync.node.operations.identity import replace_root_key_file
 from aeorsync.node.storage.backup.peer_states import PEER_STATES, clear_checksum
 from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.node.storage.store.packs import Packs

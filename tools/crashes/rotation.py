@@ -29,6 +29,7 @@ from aeorsync.node.api.web.startup_gate import StartupGate
 from aeorsync.node.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.node.cluster.rotation.completion import SUCCESSIONS
 from aeorsync.node.cluster.rotation.follower import RotationFollower
+from aeorsync.node.operations import key_rotation
 from aeorsync.node.operations.key_file import KeyFile
 from aeorsync.node.server import open_data as opening
 from aeorsync.node.server.open_data import OpenedData
@@ -103,7 +104,7 @@ def _rotate(base: Path, promise: Promise) -> None:
     with (
         _as_quiet_command(),
         patch.object(DataFolder, "generate_signing_key", return_value=NEW),
-        patch.object(rotate_key, "new_root_key", return_value=(NEW_ROOT_KEY, NEW_ROOT_RECORD)),
+        patch.object(key_rotation, "new_root_key", return_value=(NEW_ROOT_KEY, NEW_ROOT_RECORD)),
         patch.object(rotate_key, "print_lines", lambda *_: promise(NEW)),
     ):
         try:

@@ -7,11 +7,12 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from aeorsync.cli.admin.replace_key import read_key_file
 from aeorsync.core.auth.rotation import Notice, Rotation
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
 from aeorsync.node.cluster.rotation.follower import RotationFollower
-from aeorsync.node.operations.key_file import KeyFile, read_key_file
+from aeorsync.node.operations.key_file import KeyFile
 from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.node.storage.rotation_files import CleanupResult, LastRotation, RotationFiles
 from aeorsync.runtime.concurrency import threads
@@ -100,7 +101,7 @@ ROTATION_PARSERS: Final = (
         "key file of a rotation",
         _read_key_file,
         [NEW.to_file().encode(), KeyFile(NEW.to_text(), CLEANUP).to_text().encode()],
-        ("operations.key_file:_parse",),
+        ("operations.key_file:parse_key_file",),
         encode=lambda exported: exported.to_text().encode(),
     ),
     Parser(

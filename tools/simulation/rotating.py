@@ -22,13 +22,13 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.cli.admin.lost_nodes import choose_nodes
-from aeorsync.cli.admin.rotate_key import _make_rotation
 from aeorsync.core.auth.rotation import Notice, Rotation, public_node_key, sign_node_key
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.paths import parse, to_key
 from aeorsync.errors import AeorError
 from aeorsync.node.cluster.rotation.completion import complete_rotation
 from aeorsync.node.cluster.rotation.follower import RotationFollower, follow_missed_rotations
+from aeorsync.node.operations.key_rotation import make_rotation
 from aeorsync.node.storage.access.accounts import Accounts, new_root_key
 from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.node.storage.rotation_files import RotationFiles
@@ -158,7 +158,7 @@ class Rotating(Whole):
         choice = choose_nodes(known.members, [*map(str, kept_ids)], [*map(str, lost_ids)])
         _, root_key = new_root_key(node.clock.now_ms())
         keys = (old, DataFolder.generate_signing_key())
-        rotation = _make_rotation(files, known, keys, choice, root_key)
+        rotation = make_rotation(files, known, keys, choice, root_key)
         return rotation if files.begin(rotation) else None
 
     def rotate(self, node: Node, lost: Node | None) -> None:

@@ -8,21 +8,19 @@ identifies a key.
 """
 
 import json
-from contextlib import closing
 from pathlib import Path
 from typing import Annotated, Final
 
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
+from aeorsync.cli.commands import Commands, argument, flag, option
 from aeorsync.cli.node_requests import JsonOption, print_response
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.setting_option import DataFolderOption, setting_option
-from aeorsync.config.settings import Exit, load
+from aeorsync.config.settings import load
 from aeorsync.core.plurals import format_count
-from aeorsync.errors import StartupError
-from aeorsync.runtime import command_lines, presence
+from aeorsync.runtime import command_lines
 
 commands = Commands()
 _OwnDataOption = Annotated[
@@ -53,7 +51,7 @@ Skip this if another machine still runs as that node from a copy of this folder.
 def _find_own_data() -> Path:
     """Return the data folder of this server. Fails if it has none, so that none is created."""
     # Imported here: help and usage errors do not need the stores.
-    from aeorsync.node.operations.maintenance import find_data_folder  # noqa: PLC0415
+    from aeorsync.cli.admin.data_folders import find_data_folder  # noqa: PLC0415
 
     folder = find_data_folder(None)
     folder.check_initialized()
@@ -102,21 +100,10 @@ def export_key(
     After a rotation, the file also says what a node that imports it must revoke.
     """
     # Imported here: help and usage errors do not need it.
-    from aeorsync.node.operations.key_file import export_key_file  # noqa: PLC0415
+    from aeorsync.node.operations.key_file import export_key_file, write_key_file  # noqa: PLC0415
     from aeorsync.node.storage.data_folder import DataFolder  # noqa: PLC0415
-    from aeorsync.runtime.durable import write_atomically  # noqa: PLC0415
 
-    data = data or _find_own_data()
-    folder = DataFolder(data)
-    if not folder.has_key:
-        folder.check_initialized()
-        text = (
-            f"{data} has no signing.key. If the node has an identity file (--auth "
-            "file://PATH), copy that file, which contains the key. Otherwise export the key "
-            "on another node of the cluster"
-        )
-        raise StartupError(text, Exit.DATA_UNUSABLE)
-    exported = export_key_file(folder)
+    exported = export_key_file(DataFolder(data or _find_own_data()))
     key = exported.key
     if output == "-":
         text = (
@@ -127,13 +114,7 @@ def export_key(
         print(exported.to_json() if as_json else exported.to_text())  # noqa: T201
         return
     target = Path(output)
-    if presence.exists(target):
-        raise UsageError(f"{target} exists; choose a new name")
-    try:
-        write_atomically(target, exported.to_text().encode() + b"\n", mode=0o600)
-    except OSError as error:
-        text = f"{target} cannot be written: {error.strerror}"
-        raise StartupError(text, Exit.FAILED) from error
+    write_key_file(exported, target)
     result = {"written": str(target), "fingerprint": key.fingerprint}
     text = f"the signing key {key.fingerprint} is in {target}; keep it safe"
     typer.echo(json.dumps(result) if as_json else text)
@@ -176,12 +157,11 @@ def import_key(  # noqa: PLR0913  # one flag per setting
     given = {"store": store, "postgres": postgres, "s3": s3, "auth": auth, "config": config}
     settings = load({**given, "data": str(data or _find_own_data())})
     # Imported here: help and usage errors do not need the stores.
-    from aeorsync.cli.admin.replace_key import ImportOptions, replace_key  # noqa: PLC0415
-    from aeorsync.node.operations.key_file import read_key_file  # noqa: PLC0415
+    from aeorsync.cli.admin import replace_key  # noqa: PLC0415
 
     must_revoke = bool(revoke or keep or lost)
-    options = ImportOptions(must_revoke, keep or [], lost or [], yes, as_json)
-    replace_key(settings, read_key_file(source), options)
+    options = replace_key.ImportOptions(must_revoke, keep or [], lost or [], yes, as_json)
+    replace_key.replace_key(settings, replace_key.read_key_file(source), options)
 
 
 @commands.command("leave")
@@ -197,43 +177,23 @@ def leave(
     this node's changes to them before shutting it down, use aeorsync cluster leave instead.
     """
     # Imported here: help and usage errors do not need it.
-    from aeorsync.node.cluster.members.join import count_cluster_contents  # noqa: PLC0415
-    from aeorsync.node.cluster.members.leave import (  # noqa: PLC0415
-        describe_orphans,
-        find_orphans,
-        make_standalone,
-    )
-    from aeorsync.node.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
-    from aeorsync.node.storage.random_ids import new_node_id  # noqa: PLC0415
+    from aeorsync.node.operations.identity import leave_cluster  # noqa: PLC0415
+    from aeorsync.node.storage.data_folder import DataFolder  # noqa: PLC0415
 
-    folder = DataFolder(data)
-    folder.check_initialized()
-    had_key = folder.has_key
-    with closing(open_repository(folder, new_node_id())) as repository:
-        try:
-            old = folder.read_signing_key().fingerprint
-        except StartupError:
-            old = "whose key is lost"
-        node = repository.head.node
-        lines = describe_orphans(find_orphans(repository, node), f"node {node}")
-        if repository.placement.is_limited or repository.placement.has_missing_content:
-            lines.append(
-                "This node may lack the content of files that other nodes store. After leaving, "
-                "it cannot read those files."
-            )
-        if yes and lines:
-            typer.echo("\n".join(lines), err=True)
+    def ask(cluster: str, warnings: list[str]) -> None:
+        if yes and warnings:
+            typer.echo("\n".join(warnings), err=True)
         question = (
-            f"Leave cluster {old} with {data}? It keeps its files, keys and users and runs "
+            f"Leave cluster {cluster} with {data}? It keeps its files, keys and users and runs "
             "standalone. Unsent and future changes will not sync in either direction."
         )
-        confirm("\n".join((*lines, question)), assume_yes=yes)
-        new = make_standalone(folder, repository).fingerprint
-        contents, now = count_cluster_contents(repository), repository.head.node
-    result = {"left": old, "cluster": new, "node_id": str(node), "new_node_id": str(now)}
+        confirm("\n".join((*warnings, question)), assume_yes=yes)
+
+    old, new, node, new_node, contents, had_key = leave_cluster(DataFolder(data), ask)
+    result = {"left": old, "cluster": new, "node_id": str(node), "new_node_id": str(new_node)}
     quoted = command_lines.quote(str(data))
     text = _LEFT_CLUSTER_MESSAGE.format(
-        data=data, quoted=quoted, old=old, new=new, has=str(contents) or "no files", node=node
+        data=data, quoted=quoted, old=old, new=new, has=contents or "no files", node=node
     )
     if not had_key:
         text += (
@@ -256,21 +216,15 @@ def emergency_reset(
     there.
     """
     # Imported here: help and usage errors do not need it.
-    from aeorsync.cli.admin.lost_nodes import replace_root_key_file  # noqa: PLC0415
-    from aeorsync.node.storage.access.accounts import Accounts  # noqa: PLC0415
-    from aeorsync.node.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
-    from aeorsync.node.storage.random_ids import new_node_id  # noqa: PLC0415
-    from aeorsync.runtime.clock import SystemClock  # noqa: PLC0415
+    from aeorsync.node.operations import identity  # noqa: PLC0415
+    from aeorsync.node.storage.data_folder import DataFolder  # noqa: PLC0415
 
     folder = DataFolder(data)
-    folder.check_initialized()
-    with closing(open_repository(folder, new_node_id())) as repository:
-        confirm(
-            f"Revoke all root keys and administrators of {data}, here and on every node of its "
-            "cluster?",
-            assume_yes=yes,
-        )
-        text, revoked = Accounts(repository).reset_root(SystemClock().now_ms())
+    question = (
+        f"Revoke all root keys and administrators of {data}, here and on every node of its "
+        "cluster?"
+    )
+    text, revoked = identity.reset_root_keys(folder, lambda: confirm(question, assume_yes=yes))
     keys = format_count(revoked, "root key was", "root keys were")
     lines = (
         Text(f"{keys} revoked. New root key, shown only this once. Keep it safe:"),
@@ -278,4 +232,4 @@ def emergency_reset(
         Text("Start the node. The other nodes receive the change when they connect."),
     )
     print_response({"root_key": text, "revoked": revoked}, lambda _: lines, as_json=as_json)
-    replace_root_key_file(folder, text)
+    identity.replace_root_key_file(folder, text)

@@ -5,8 +5,7 @@ replaced. ``aeorsync key rotate`` and ``aeorsync key import`` share these parts.
 """
 
 import sys
-from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 from rich.text import Text
@@ -20,24 +19,11 @@ from aeorsync.core.auth.api_keys import PREFIX
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.labels import name_choices
-from aeorsync.core.plurals import format_count, join_first
 from aeorsync.core.times import utc_datetime
 from aeorsync.errors import AeorError
-from aeorsync.node.cluster.members.leave import MAX_EXAMPLES, describe_orphans, find_orphans
-from aeorsync.node.storage.data_folder import DataFolder
-from aeorsync.node.storage.repository import Repository
+from aeorsync.node.operations.lost_nodes import NodeChoice, names_to_remove
 from aeorsync.node.storage.rotation_files import CleanupResult, KnownMember
-from aeorsync.runtime import presence
-from aeorsync.runtime.durable import write_atomically
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.system import files
-
-
-class NodeChoice(NamedTuple):
-    """The ids of the other members, by whether the owner still has them."""
-
-    kept: tuple[int, ...]
-    lost: tuple[int, ...]  # includes the members that were removed earlier
 
 
 def choose_nodes(
@@ -107,34 +93,6 @@ def _ask_if_kept(members: Mapping[int, KnownMember], node_id: int) -> bool:
     return ask_yes_no(f"Is {name} ({details}) your node, and still in your hands?")
 
 
-def names_to_remove(members: Mapping[int, KnownMember], lost: Sequence[int]) -> dict[int, str]:
-    """Return the names of the lost members that were not removed earlier, by id."""
-    return {
-        node_id: members[node_id].name
-        for node_id in lost
-        if node_id in members and not members[node_id].is_removed
-    }
-
-
-def describe_lost_data(repository: Repository, lost: Mapping[int, str]) -> list[str]:
-    """Return the warnings about what only the lost members had. ``lost`` has their names by id."""
-    if not lost:
-        return []
-    names, found = " and ".join(lost.values()), find_orphans(repository, *lost)
-    # The usual advice for files, to let the node hand them over, cannot help here.
-    lines = describe_orphans(replace(found, files=0), names)
-    if found.files:
-        count = format_count(found.files, "file is", "files are")
-        examples = join_first(found.examples, MAX_EXAMPLES, found.files)
-        lines.append(
-            f"{count} only on {names} ({examples}). The remaining nodes cannot serve them. Upload "
-            "them again from a computer that has them, or from a backup: see aeorsync backup get."
-        )
-    if repository.placement.has_missing_content:
-        lines.append(f"This node still has to fetch files, which may exist only on {names}.")
-    return lines
-
-
 def print_what_ends(members: Mapping[int, KnownMember], lost: Sequence[int], where: str) -> None:
     """Print what a cleanup will end, and what it will keep."""
     print_notice(f"{where}, this revokes:")
@@ -151,13 +109,6 @@ def render_root_key(root_key: str) -> list[Text]:
         Text("New root key, shown only this once. Keep it safe:"),
         Text(f"  {root_key}", "bold yellow"),
     ]
-
-
-def replace_root_key_file(folder: DataFolder, root_key: str) -> None:
-    """Write a new root key to ``root.key``, unless the owner has removed that file."""
-    if presence.exists(folder.root_key_path):
-        write_atomically(folder.root_key_path, f"{root_key}\n".encode())
-        files.restore_ownership(folder.path, [folder.root_key_path])
 
 
 def renew_logins(result: CleanupResult, root_key: str, signing_key: SigningKey) -> None:
@@ -190,3 +141,10 @@ def _renew_login(profiles: Profiles, renewed: Profile, signing_key: SigningKey) 
         return
     profiles.save(renewed)
     print_notice(f"Your login to {renewed.url} now uses the new root key.")
+
+
+def render_tasks(tasks: Sequence[str]) -> Iterator[Text]:
+    """Render the tasks that remain after a cleanup."""
+    yield Text("\nWhat only you can do:", "bold")
+    for task in tasks:
+        yield Text(f"  - {escape_unprintable(task)}")

@@ -5,15 +5,22 @@ error if that is a terminal. The result goes to standard output, as text or, wit
 one object.
 """
 
+from dataclasses import asdict
 from pathlib import Path
-from types import ModuleType
-from typing import Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
+import msgspec
 import typer
 
 from aeorsync.cli.commands import Commands, argument, flag, option
 from aeorsync.cli.node_requests import JsonOption
-from aeorsync.config.settings import SETTINGS
+from aeorsync.cli.output.text import print_json
+from aeorsync.cli.printing import print_text, print_warning
+from aeorsync.config.settings import SETTINGS, Exit
+from aeorsync.core.plurals import format_count, format_size
+
+if TYPE_CHECKING:
+    from aeorsync.node.storage.maintenance.collector import CollectionResult
 
 GC_EPILOG: Final = """\
 Examples:
@@ -79,7 +86,32 @@ def gc(
     Data written in the last 36 hours is kept even if unreferenced, unless the disk is full. After
     --deleted, deleted files and old versions are lost, unless another node or a snapshot has them.
     """
-    _import_work_module().gc(data, dry_run=dry_run, deleted=deleted, as_json=as_json)
+    from aeorsync.cli.admin import data_folders  # noqa: PLC0415  # the store loads slowly
+    from aeorsync.node.operations.maintenance import collect_garbage  # noqa: PLC0415
+
+    folder = data_folders.find_data_folder(data)
+    with data_folders.show_progress(as_json=as_json) as progress:
+        result = collect_garbage(folder, progress, dry_run=dry_run, deleted=deleted)
+    if as_json:
+        print_json({**asdict(result), "dry_run": dry_run})
+    else:
+        _print_gc_result(result, dry_run=dry_run)
+
+
+def _print_gc_result(found: CollectionResult, *, dry_run: bool) -> None:
+    size, freed = format_size(found.chunk_bytes), format_size(found.freed_bytes)
+    would = "would be " if dry_run else ""
+    print_text(f"{found.live_entries} entries, {found.versions} versions examined")
+    print_text(f"{found.chunks} chunks ({size}) and {found.nodes} tree nodes {would}collected")
+    if dry_run:
+        limit = "up to " if found.has_clones and found.freed_bytes else ""
+        print_text(f"{limit}{freed} in {found.packs} packs could be freed without collecting them")
+    else:
+        print_text(f"{freed} freed on disk, {found.packs} packs rewritten or removed")
+    if found.has_clones and found.chunks:
+        print_text("data that a file in a synced folder still shares frees no space")
+    if found.held_back:
+        print_text(f"some data was not collected: {found.held_back}", "yellow")
 
 
 @commands.command("verify", epilog=VERIFY_EPILOG)
@@ -95,7 +127,20 @@ def verify(
 
     Exit code 20 means that damage was found.
     """
-    _import_work_module().verify(data, repair=repair, as_json=as_json)
+    from aeorsync.cli.admin import data_folders  # noqa: PLC0415  # the store loads slowly
+    from aeorsync.cli.admin.verification import print_verification  # noqa: PLC0415
+    from aeorsync.node.operations.maintenance import verify_folder  # noqa: PLC0415
+
+    folder = data_folders.find_data_folder(data)
+    with data_folders.show_progress(as_json=as_json) as progress:
+        verification = verify_folder(folder, progress, repair=repair)
+    result = verification.result
+    if as_json:
+        print_json(asdict(result) | {"findings": msgspec.to_builtins(result.findings)})
+    else:
+        print_verification(folder.path, verification, repair=repair)
+    if result.count:
+        raise typer.Exit(Exit.DAMAGED)
 
 
 @commands.command("export", epilog=EXPORT_EPILOG)
@@ -115,7 +160,24 @@ def export(
 
     Protect the export like the data folder: it contains all files and the hashes of API keys.
     """
-    _import_work_module().export(file, data, snapshot=snapshot, base=base, as_json=as_json)
+    from aeorsync.cli.admin import data_folders  # noqa: PLC0415  # the store loads slowly
+    from aeorsync.node.operations.maintenance import export_folder  # noqa: PLC0415
+
+    folder = data_folders.find_data_folder(data)
+    with data_folders.show_progress(as_json=as_json) as progress:
+        done, is_partial = export_folder(folder, file, progress, snapshot=snapshot, base=base)
+    if is_partial:
+        print_warning("this node has not caught up with its cluster, so the export may lack files")
+    if as_json:
+        print_json({**asdict(done), "file": str(file)})
+        return
+    print_text(f"{file}: {done.entries} entries, {done.chunks} chunks, {format_size(done.size)}")
+    if done.forgotten:
+        print_text(
+            f"The export omits {format_count(done.forgotten, 'deletion')} that this node no "
+            "longer records, so importing it will not delete those files. Import a full export "
+            "into a new folder instead."
+        )
 
 
 @commands.command("import", epilog=IMPORT_EPILOG)
@@ -134,11 +196,22 @@ def import_(
     Files changed on both sides become conflicts, so nothing is lost. Exit code 21 means that the
     export is truncated, altered or incomplete, and that nothing was changed.
     """
-    _import_work_module().import_(file, data, system=system, as_json=as_json)
+    from aeorsync.cli.admin import data_folders  # noqa: PLC0415  # the store loads slowly
+    from aeorsync.node.operations.maintenance import import_file  # noqa: PLC0415
 
-
-def _import_work_module() -> ModuleType:
-    # Imported here: help and usage errors do not need the store.
-    from aeorsync.node.operations import maintenance as maintenance_work  # noqa: PLC0415
-
-    return maintenance_work
+    folder = data_folders.find_data_folder(data, importing=True)
+    with data_folders.show_progress(as_json=as_json) as progress:
+        done = import_file(folder, file, progress, system=system)
+    if as_json:
+        counts = {"entries": done.entries, "skipped": done.skipped, "changed": done.changed}
+        print_json({**counts, "conflicts": done.conflicts, "file": str(file)})
+        return
+    print_text(f"{done.entries} entries in the file, {done.changed} of them new to this node")
+    if done.conflicts:
+        print_text(
+            f"{done.conflicts} are in conflict; start the node, then run: aeorsync conflicts list"
+        )
+    if done.skipped:
+        print_text(
+            f"{done.skipped} system entries (API keys, snapshots) skipped; --system imports them"
+        )

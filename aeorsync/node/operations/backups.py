@@ -1,4 +1,4 @@
-"""Implements ``backup init`` and ``backup run``."""
+"""Makes and updates a node's backup, and records the result in its `BackupState`."""
 
 import os
 from contextlib import closing, suppress
@@ -6,13 +6,10 @@ from copy import copy
 from pathlib import Path
 from typing import NamedTuple
 
-from aeorsync.cli.output.text import print_json
-from aeorsync.cli.printing import print_text, print_warning
-from aeorsync.cli.start import warn_if_in_synced_folder
 from aeorsync.config.settings import Exit
 from aeorsync.errors import CorruptError, StartupError
 from aeorsync.node.cluster.peers.records import load_connections
-from aeorsync.node.operations.maintenance import find_data_folder, show_progress
+from aeorsync.node.operations.reporter import Reporter
 from aeorsync.node.storage.backup.activation import startable_database
 from aeorsync.node.storage.backup.copying import copy_folder
 from aeorsync.node.storage.backup.destination import (
@@ -29,14 +26,14 @@ from aeorsync.node.storage.backup.reader import FolderReader
 from aeorsync.node.storage.backup.state import (
     STATE_FILE,
     BackupState,
-    describe_lacking,
     read_state,
     write_state,
 )
+from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.runtime.command_lines import command_line
 
 
-class _Choices(NamedTuple):
+class BackupChoices(NamedTuple):
     """The flags of ``backup init``, which are stored in the node's `BackupState`."""
 
     is_automatic: bool
@@ -44,57 +41,44 @@ class _Choices(NamedTuple):
     allows_partial: bool
 
 
-def init(  # one parameter per flag
-    data: str | None,
-    destination: Path,
-    *,
-    same_disk: bool,
-    manual: bool,
-    as_json: bool,
-    is_partial: bool = False,
-) -> None:
-    """Make the first backup, and record its destination."""
-    folder = find_data_folder(data)
-    folder.check_initialized()
+def init_backup(
+    folder: DataFolder, destination: Path, choices: BackupChoices, reporter: Reporter
+) -> BackupState:
+    """Make the first backup of an initialized folder, and record its destination."""
     with explain_errors(destination):
-        if any(warn_if_in_synced_folder(destination)):
-            raise refusal(f"{destination} is inside a synced folder", "Choose another folder")
-        if not same_disk and (risk := find_disk_risk(folder.path, destination)):
+        if not choices.allows_any_disk and (risk := find_disk_risk(folder.path, destination)):
             advice = "Mount the other disk, or add --same-disk"
             raise refusal(f"{destination} {risk}", advice)
         is_private = mark_backup(folder.path, destination)
         if not is_private:
-            print_warning(f"other users can read your files and signing key in {destination}")
+            reporter.warn(f"other users can read your files and signing key in {destination}")
         if not folder.has_key:
-            print_warning("the backup lacks the node's identity file; keep a copy of that file")
+            reporter.warn("the backup lacks the node's identity file; keep a copy of that file")
         with (
             name_damaged_database(folder.path, "Stop the node and run aeorsync verify"),
             closing(FolderReader(folder.path)) as reader,
         ):
             connections = load_connections(reader)
         if any(peer.is_filtered or not peer.pulls for peer in connections):
-            print_warning("the backup lacks any files that peers do not sync to this node")
-        choices = _Choices(
-            is_automatic=not manual, allows_any_disk=same_disk, allows_partial=is_partial
-        )
-        _back_up(folder.path, destination, choices=choices, as_json=as_json)
-    if not (manual or as_json):
-        print_text("The running node updates it daily, and soon after access changes.")
+            reporter.warn("the backup lacks any files that peers do not sync to this node")
+        return _back_up(folder.path, destination, reporter, choices=choices)
 
 
-def run(data: str | None, destination: Path | None, *, force: bool, as_json: bool) -> None:
+def update_backup(
+    folder: DataFolder, destination: Path | None, reporter: Reporter, *, force: bool
+) -> BackupState:
     """Update a backup, by default the one that the node has recorded."""
-    folder = find_data_folder(data)
     if destination is None:
         folder.check_initialized()
         destination = _recorded_destination(folder.path)
     elif not is_backup(destination) and not os.path.lexists(folder.path / STATE_FILE):
         command = command_line("backup", "init", destination, "-D", folder.path)
-        print_warning(f"This node has not recorded a backup. To make a first one, run: {command}")
+        reporter.warn(f"This node has not recorded a backup. To make a first one, run: {command}")
     with explain_errors(destination):
-        _back_up(folder.path, destination, force=force, as_json=as_json)
+        state = _back_up(folder.path, destination, reporter, force=force)
         if risk := find_disk_risk(folder.path, destination):  # a backup there is better than none
-            print_warning(f"{destination} {risk}")
+            reporter.warn(f"{destination} {risk}")
+    return state
 
 
 def _recorded_destination(data: Path) -> Path:
@@ -111,17 +95,17 @@ def _recorded_destination(data: Path) -> Path:
 def _back_up(
     data: Path,
     destination: Path,
+    reporter: Reporter,
     *,
-    as_json: bool,
     force: bool = False,
-    choices: _Choices | None = None,
-) -> None:
+    choices: BackupChoices | None = None,
+) -> BackupState:
     """Copy the node, and record the result in its `BackupState`.
 
     ``backup run`` passes no ``choices``, and the stored ones are unchanged.
     """
     try:
-        with show_progress(as_json=as_json) as progress:
+        with reporter.show_progress() as progress:
             origin = copy_folder(data, destination, progress, force=force)
     except StartupError as error:
         _record_failure(
@@ -139,14 +123,14 @@ def _back_up(
     state.disk_risk = find_disk_risk(data, destination) if is_disk_checked else None
     # Only `backup init` replaces a damaged state, which needs attention until then.
     if choices is not None or state_problem is None:
-        _save_state(data, state, recorded)
+        _save_state(data, state, recorded, reporter)
     if choices is None and recorded is None:
         command = command_line("backup", "init", destination, "-D", data)
         reason = "" if state_problem is None else f", because {state_problem}"
-        print_warning(f"Automatic backups are off{reason}. To turn them on, run: {command}")
+        reporter.warn(f"Automatic backups are off{reason}. To turn them on, run: {command}")
     if state.error:
         raise StartupError(state.error, Exit.DAMAGED)
-    _report(state, as_json=as_json)
+    return state
 
 
 def _try_read_state(data: Path) -> tuple[BackupState | None, str | None]:
@@ -155,31 +139,6 @@ def _try_read_state(data: Path) -> tuple[BackupState | None, str | None]:
         return read_state(data), None
     except CorruptError as error:
         return None, error.message
-
-
-def _report(state: BackupState, *, as_json: bool) -> None:
-    if as_json:
-        print_json(
-            {
-                "destination": state.destination,
-                "good_ms": state.good_ms,
-                "lacking_files": state.lacking_files,
-                "was_receiving": state.was_receiving,
-            }
-        )
-    elif state.lacking_files:
-        lacking = describe_lacking(state.lacking_files)
-        print_text(
-            f"The backup in {state.destination} was updated, but lacks {lacking}.", "yellow"
-        )
-    elif state.was_receiving:
-        print_text(
-            f"The backup in {state.destination} was updated, but may lack files that this node "
-            "was still receiving. Update it again when they have arrived.",
-            "yellow",
-        )
-    else:
-        print_text(f"The backup in {state.destination} is up to date.")
 
 
 def _record_failure(
@@ -224,7 +183,9 @@ def _state_after_copy(
     return state
 
 
-def _save_state(data: Path, state: BackupState, recorded: BackupState | None) -> None:
+def _save_state(
+    data: Path, state: BackupState, recorded: BackupState | None, reporter: Reporter
+) -> None:
     """Save the state, unless it describes an extra, manual copy beside an automatic backup.
 
     Saving that one would end the automatic backups, and hide their failures.
@@ -236,7 +197,7 @@ def _save_state(data: Path, state: BackupState, recorded: BackupState | None) ->
         write_state(data, state)
     elif state.is_automatic:  # the automatic backup has a new destination
         write_state(data, state)
-        print_warning(f"The backup in {recorded.destination} is no longer updated.")
+        reporter.warn(f"The backup in {recorded.destination} is no longer updated.")
 
 
 def _is_backup_of(data: Path, destination: Path) -> bool:

@@ -4,23 +4,19 @@ The file is one line of base64. If the key comes from a rotation, the file is JS
 the rotation's `Cleanup`, which shuts out the lost nodes.
 """
 
-import sys
 from pathlib import Path
-from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
-from aeorsync.cli.commands import UsageError
+from aeorsync.config.values import CommandError, Exit
 from aeorsync.core.auth.rotation import Cleanup
 from aeorsync.core.auth.tokens import SigningKey
-from aeorsync.core.text import decode_text
-from aeorsync.errors import DECODE_ERRORS, BadRequestError
+from aeorsync.errors import StartupError
 from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.node.storage.rotation_files import RotationFiles
-from aeorsync.wire.limits import MIB
-
-_MAX_BYTES: Final = MIB
+from aeorsync.runtime import presence
+from aeorsync.runtime.durable import write_atomically
 
 
 class KeyFile(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -45,6 +41,14 @@ class KeyFile(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
 
 def export_key_file(folder: DataFolder) -> KeyFile:
     """Return the signing key of a data folder, with the cleanup that came with it."""
+    if not folder.has_key:
+        folder.check_initialized()
+        text = (
+            f"{folder.path} has no signing.key. If the node has an identity file (--auth "
+            "file://PATH), copy that file, which contains the key. Otherwise export the key "
+            "on another node of the cluster"
+        )
+        raise StartupError(text, Exit.DATA_UNUSABLE)
     key = folder.read_signing_key()
     known = RotationFiles(folder.path).read_known_nodes()
     rotation = known.last_rotation
@@ -57,25 +61,19 @@ def export_key_file(folder: DataFolder) -> KeyFile:
     return KeyFile(key.to_text(), replace(rotation.cleanup, root_key=None))
 
 
-def read_key_file(source: str) -> KeyFile:
-    """Read an exported key from a file, or from standard input for ``-``."""
+def write_key_file(exported: KeyFile, target: Path) -> None:
+    """Create a file that only its owner can read."""
+    if presence.exists(target):
+        raise CommandError(f"{target} exists; choose a new name", Exit.USAGE)
     try:
-        if source == "-":
-            data = sys.stdin.buffer.read(_MAX_BYTES)
-        else:
-            with Path(source).open("rb") as file:
-                data = file.read(_MAX_BYTES)
-        return _parse(decode_text(data))
+        write_atomically(target, exported.to_text().encode() + b"\n", mode=0o600)
     except OSError as error:
-        raise UsageError(f"{source} cannot be read: {error.strerror}") from error
-    except (BadRequestError, *DECODE_ERRORS) as error:
-        # The content is not shown, because it may still be a key.
-        raise UsageError(
-            f"{source} does not contain a signing key (one line of base64)"
-        ) from error
+        text = f"{target} cannot be written: {error.strerror}"
+        raise StartupError(text, Exit.FAILED) from error
 
 
-def _parse(text: str) -> KeyFile:
+def parse_key_file(text: str) -> KeyFile:
+    """Parse either form of the file."""
     if not text.lstrip().startswith("{"):
         return KeyFile(SigningKey.from_file(text).to_text())
     exported = msgspec.json.decode(text, type=KeyFile)

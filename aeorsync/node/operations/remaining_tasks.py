@@ -3,10 +3,8 @@
 A device or a service is named only if the cluster's records show that it exists.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
-
-from rich.text import Text
 
 from aeorsync.node.storage.access.accounts import Accounts
 from aeorsync.node.storage.data_folder import DataFolder
@@ -16,7 +14,6 @@ from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.rotation_files import CleanupResult
 from aeorsync.runtime import presence
 from aeorsync.runtime.command_lines import command_line
-from aeorsync.runtime.redact import escape_unprintable
 
 UNNAMED_DEVICE_TASK: Final = (
     "If a lost machine also synced folders, revoke it as a device: see aeorsync devices list"
@@ -73,10 +70,3 @@ def list_tasks(
     if presence.exists(folder.certificate_path):
         tasks.append("Remove the old certificate authority from browsers and phones that have it.")
     return [*tasks, "Make a new backup. Restoring an older one brings the old key back."]
-
-
-def render_tasks(tasks: Sequence[str]) -> Iterator[Text]:
-    """Render the result of `list_tasks`."""
-    yield Text("\nWhat only you can do:", "bold")
-    for task in tasks:
-        yield Text(f"  - {escape_unprintable(task)}")

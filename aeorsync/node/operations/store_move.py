@@ -1,19 +1,16 @@
-"""Implements `cli.admin.move`. A separate module, since the stores load slowly."""
+"""Moves the data of a stopped node from its folder to a shared store, or back."""
 
 import socket
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
+from typing import NamedTuple
 
-from rich.text import Text
-
-from aeorsync.cli.output.text import print_json, print_lines
-from aeorsync.cli.printing import print_text
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.config.values import config_error
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import AeorError, BusyError, StartupError
-from aeorsync.node.operations.maintenance import show_progress
+from aeorsync.node.operations.reporter import Reporter
 from aeorsync.node.server.open_shared import open_shared_store, require_shared_store_support
 from aeorsync.node.storage.access.accounts import new_root_key
 from aeorsync.node.storage.data_folder import DataFolder, Identity, read_identity, write_identity
@@ -23,16 +20,30 @@ from aeorsync.node.storage.store.embedded import EmbeddedStore
 from aeorsync.node.storage.store.lock import FolderLock, LockedError
 from aeorsync.node.storage.store.movable import MOVED_TO, MovableStore
 from aeorsync.node.storage.transfer.moving import StoreMove, require_stopped_source
-from aeorsync.runtime import command_lines, log, presence
+from aeorsync.runtime import presence
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_location import SharedStoreLocation
 
 
-def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
-    """Move the data of a node from its folder into the database and the bucket."""
-    log.set_up("pretty")  # else warnings of the stores would go to standard output
+class StoreLocations(NamedTuple):
+    """The two locations of a move, as descriptions, and the parts of the shared store."""
+
+    folder: str
+    shared: str
+    postgres: str
+    bucket_url: str
+
+
+def move_to_shared_storage(
+    settings: Settings, reporter: Reporter, on_root_key: Callable[[str], None]
+) -> StoreLocations:
+    """Move the data of a node from its folder into the database and the bucket.
+
+    If this creates the identity file, ``on_root_key`` receives its root key before the copy.
+    """
     storage, file = _require_shared_storage(settings)
     folder = DataFolder(settings.data)
+    locations = _describe_locations(folder, storage)
     folder.check_initialized()
     if folder.read_granted_join() is not None:
         text = f"{folder.path} has an unfinished cluster join; start the node once, then stop it"
@@ -43,44 +54,24 @@ def move_to_shared_storage(settings: Settings, *, as_json: bool) -> None:
             key = _load_signing_key(folder, file, source)
             with closing(open_shared_store(storage)) as target:
                 work = StoreMove(source, target)
-                root_key = _create_identity_file(file, key)
-                with _show_root_key_once(file, root_key, as_json=as_json):
-                    with show_progress(as_json=as_json) as report_progress:
-                        work.copy(_describe_folder(folder), report_progress)
-                    work.finish()
+                if root_key := _create_identity_file(file, key):
+                    on_root_key(root_key)
+                with reporter.show_progress() as progress:
+                    work.copy(locations.folder, progress)
+                work.finish()
         lock = FolderLock(folder.path)
         try:
-            folder.mark_moved(_describe_shared_storage(storage))
+            folder.mark_moved(locations.shared)
         finally:
             lock.release()
-    if as_json:
-        print_json(
-            {
-                "from": _describe_folder(folder),
-                "to": _describe_shared_storage(storage),
-                "root_key": root_key,
-            }
-        )
-        return
-    print_text(f"The data of {folder.path} is in {_describe_shared_storage(storage)} now.")
-    print_text(f"Copy {file} to each machine, and start there, with a new folder:")
-    words = (
-        "--postgres",
-        storage.postgres,
-        "--s3",
-        _bucket_url(storage),
-        "--auth",
-        f"file://{file}",
-    )
-    print_text(f"  aeorsync start --store shared {command_lines.join(words)} -D FOLDER")
-    print_text(f"{folder.path} can no longer be used to start a node. You can remove it.")
+    return locations
 
 
-def move_to_data_folder(settings: Settings, *, as_json: bool) -> None:
+def move_to_data_folder(settings: Settings, reporter: Reporter) -> StoreLocations:
     """Move the data of a node from the database and the bucket into a new folder."""
-    log.set_up("pretty")
     storage, file = _require_shared_storage(settings)
     folder = DataFolder(settings.data)
+    locations = _describe_locations(folder, storage)
     folder.check_usable()
     identity = read_identity(file)
     if identity is None:
@@ -93,18 +84,10 @@ def move_to_data_folder(settings: Settings, *, as_json: bool) -> None:
         with closing(_open_embedded_store(folder)) as target:
             work = StoreMove(source, target)
             folder.save_signing_key(key)
-            with show_progress(as_json=as_json) as report_progress:
-                work.copy(_describe_shared_storage(storage), report_progress)
-            work.finish(lambda: MOVED_TO.write(source, _describe_folder(folder)))
-    if as_json:
-        print_json({"from": _describe_shared_storage(storage), "to": _describe_folder(folder)})
-        return
-    print_text(f"The data is in {folder.path} now. Start the node:")
-    print_text(f"  aeorsync start -D {command_lines.quote(str(folder.path))}")
-    print_text(
-        f"The root key in {file} is valid only with --auth file://{file}. Other keys remain valid."
-    )
-    print_text(f"You can remove this node's tables, and its objects in {_bucket_url(storage)}.")
+            with reporter.show_progress() as progress:
+                work.copy(locations.shared, progress)
+            work.finish(lambda: MOVED_TO.write(source, locations.folder))
+    return locations
 
 
 def _require_shared_storage(settings: Settings) -> tuple[SharedStoreLocation, Path]:
@@ -164,32 +147,11 @@ def _create_identity_file(file: Path, key: SigningKey) -> str | None:
     return text
 
 
-@contextmanager
-def _show_root_key_once(file: Path, root_key: str | None, *, as_json: bool) -> Iterator[None]:
-    """Show a new root key: immediately in text mode, and only on failure with JSON."""
-
-    def print_root_key() -> None:
-        if root_key is not None:
-            title = f"Root key of {file}, shown only this once. Keep it safe:"
-            print_lines(Text(title), Text(f"  {root_key}", "bold yellow"), err=as_json)
-
-    if not as_json:
-        print_root_key()
-    try:
-        yield
-    except BaseException:
-        if as_json:
-            print_root_key()
-        raise
-
-
-def _describe_folder(folder: DataFolder) -> str:
-    return f"{folder.path.absolute()} on {socket.gethostname()}"
-
-
-def _describe_shared_storage(storage: SharedStoreLocation) -> str:
-    return f"PostgreSQL ({storage.postgres}) and {_bucket_url(storage)}"
-
-
-def _bucket_url(storage: SharedStoreLocation) -> str:
-    return "/".join(filter(None, (storage.endpoint, storage.bucket, storage.prefix)))
+def _describe_locations(folder: DataFolder, storage: SharedStoreLocation) -> StoreLocations:
+    bucket_url = "/".join(filter(None, (storage.endpoint, storage.bucket, storage.prefix)))
+    return StoreLocations(
+        folder=f"{folder.path.absolute()} on {socket.gethostname()}",
+        shared=f"PostgreSQL ({storage.postgres}) and {bucket_url}",
+        postgres=storage.postgres,
+        bucket_url=bucket_url,
+    )

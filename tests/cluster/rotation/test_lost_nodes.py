@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.cli.admin.lost_nodes import NodeChoice
-from aeorsync.cli.admin.rotate_key import _make_rotation
 from aeorsync.core.auth.rotation import make_notice
 from aeorsync.node.cluster.peers.records import PeerConnectionStore
 from aeorsync.node.cluster.rotation.cleanup import apply_cleanup
 from aeorsync.node.cluster.rotation.follower import RotationFollower
+from aeorsync.node.operations.key_rotation import make_rotation
+from aeorsync.node.operations.lost_nodes import NodeChoice
 from aeorsync.node.storage.data_folder import DataFolder, open_repository
 from aeorsync.node.storage.rotation_files import KnownMember, Pin, RotationFiles
 from tests.support.cluster.rotations import (
@@ -36,7 +36,7 @@ def test_a_kept_node_whose_copy_was_lost_is_not_sent_the_new_key(tmp_path: Path)
     same_pins = dict.fromkeys((RECEIVER, LOST), Pin(PINS[LOST], OLD.fingerprint))
     known = replace(known_nodes(SENDER), pins=same_pins)
     choice = NodeChoice(kept=(RECEIVER,), lost=(LOST,))
-    rotation = _make_rotation(RotationFiles(tmp_path), known, (OLD, NEW), choice, NEW_ROOT_RECORD)
+    rotation = make_rotation(RotationFiles(tmp_path), known, (OLD, NEW), choice, NEW_ROOT_RECORD)
     assert rotation.notice.boxes == {}
 
 

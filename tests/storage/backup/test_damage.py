@@ -14,7 +14,7 @@ import pytest
 import typer
 
 from aeorsync.cli.admin import backup as commands
-from aeorsync.cli.admin import relocation
+from aeorsync.cli.admin import maintenance, relocation
 from aeorsync.config.values import CommandError
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.merge import decode_winner
@@ -22,7 +22,6 @@ from aeorsync.core.paths import TreePath, to_key
 from aeorsync.errors import BadRequestError, CorruptError, StartupError
 from aeorsync.node.adapters.aeordb.state_store import AeordbStateStore, PullProgress
 from aeorsync.node.cluster.placement.confirmations import HISTORY_FETCHED_FOR
-from aeorsync.node.operations import maintenance as maintenance_work
 from aeorsync.node.storage.backup.checking import ANY_AGE
 from aeorsync.node.storage.backup.copying import copy_folder
 from aeorsync.node.storage.backup.destination import ORIGIN, mark_backup, open_backup
@@ -464,7 +463,7 @@ def assert_whole(node: Path) -> None:
 def compare_commands(usb: Path, capsys: pytest.CaptureFixture[str]) -> tuple[int, int]:
     """Require that the commands agree, and return the exit codes of verify and restore."""
     before, node, out = read_tree(usb), usb.with_name("node"), usb.with_name("out")
-    verified = exit_code(maintenance_work.verify, str(usb), repair=False, as_json=False)
+    verified = exit_code(maintenance.verify, data=str(usb), repair=False, as_json=False)
     listed = exit_code(commands.ls, usb)
     fetched = exit_code(commands.get, usb, ["/"], output=str(out))
     capsys.readouterr()
@@ -646,11 +645,11 @@ def test_backups_succeed_again_once_the_damaged_file_is_deleted(usb: Path) -> No
     node, name = usb.with_name("node"), chunk_id(CURRENT["/note-2"])
     assert (restore(usb, node), next_backup(node)) == (0, 0)
     damage_note(node)
-    assert exit_code(maintenance_work.verify, str(node), repair=True, as_json=False) == 20
+    assert exit_code(maintenance.verify, data=str(node), repair=True, as_json=False) == 20
     assert next_backup(node) == 20
     with opened(node) as repository:
         remove(repository, "/note-2")
-    assert exit_code(maintenance_work.verify, str(node), repair=False, as_json=False) == 0
+    assert exit_code(maintenance.verify, data=str(node), repair=False, as_json=False) == 0
     assert next_backup(node) == 0
     with opened(node.with_name("next")) as backup:
         assert backup.store.peek([name]), "the backup has the only copy"
@@ -662,7 +661,7 @@ def test_verify_advises_a_new_backup_if_the_database_is_beyond_repair(
 ) -> None:
     damage_file(usb / "meta.sqlite3", "first sector", Random(0))
     try:
-        maintenance_work.verify(str(usb), repair=repair, as_json=False)
+        maintenance.verify(data=str(usb), repair=repair, as_json=False)
     except typer.Exit as failure:
         result, text = failure.exit_code, printed(capsys)
     except StartupError as failure:
@@ -690,5 +689,5 @@ def test_content_that_a_backup_lacks_is_not_said_to_be_missing_from_a_node(
     assert restore(usb, usb.with_name("node")) == 20
     assert "is damaged or missing in the backup" in printed(capsys)
     for repair in True, False:
-        assert exit_code(maintenance_work.verify, str(usb), repair=repair, as_json=False) == 20
+        assert exit_code(maintenance.verify, data=str(usb), repair=repair, as_json=False) == 20
         assert "is damaged or missing in the backup" in printed(capsys)

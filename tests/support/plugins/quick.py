@@ -54,6 +54,7 @@ INCLUDED: Final = (
     "folder/test_sync_pass.py",
     "mount/test_cache.py",
     "mount/test_nodes.py",
+    "operations/test_backup.py",
     "remote",
     "runtime",
     "search/test_decoding.py",
