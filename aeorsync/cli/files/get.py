@@ -11,7 +11,7 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import BinaryIO, Final, NamedTuple
+from typing import TYPE_CHECKING, BinaryIO, Final, NamedTuple
 
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.commands import UsageError
@@ -69,6 +69,10 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.system import files
+
+if TYPE_CHECKING:
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.listings import Listing
 
 _JOINING_REASON: Final = (
     f"{JOINING_TEXT}, so files may be missing. Run the same command later, or with another node"
@@ -289,7 +293,9 @@ class _Planner:
         if private := as_private_client(self.client):
             return await private.real_path(path, **state)
         url = url_path("/files", path) + "/" * bool(path.strip("/"))
-        page = await self.client.call("GET", url, query={**state, "after": "", "limit": 1})
+        page: JsonOf[Listing] = await self.client.call(
+            "GET", url, query={**state, "after": "", "limit": 1}
+        )
         return parent(page["items"][0]["path"]) or "/" if page["items"] else path
 
     async def _list_folder(self, path: str) -> dict[str, RemoteState]:

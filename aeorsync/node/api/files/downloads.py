@@ -58,7 +58,7 @@ from aeorsync.node.api.web.endpoint import (
 )
 from aeorsync.node.api.web.problems import MediaTypeError
 from aeorsync.node.api.web.query import Query
-from aeorsync.node.api.web.replies import LinkReply, Listing
+from aeorsync.node.api.web.replies import LinkReply
 from aeorsync.node.storage.content.files import LostChunkError
 from aeorsync.node.storage.snapshots.history import find_earlier_version, is_version_hidden
 from aeorsync.node.storage.snapshots.revisions import PastRevision
@@ -75,6 +75,7 @@ from aeorsync.wire.headers import (
     format_mtime,
     format_path,
 )
+from aeorsync.wire.listings import Listing
 
 _KIND_NAMES: dict[int, bytes] = {
     Kind.FILE: b"file",

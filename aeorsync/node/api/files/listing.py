@@ -50,13 +50,13 @@ from aeorsync.node.api.web.endpoint import (
     text_parameter,
 )
 from aeorsync.node.api.web.query import Query
-from aeorsync.node.api.web.replies import Item, Listing
 from aeorsync.node.storage.snapshots.revisions import Revision
 from aeorsync.node.storage.tree.private_folders import is_in_private_store
 from aeorsync.node.storage.tree.views import Child, View
 from aeorsync.runtime.blocking import raise_if_cancelled
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.limits import MAX_DEPTH, MIB
+from aeorsync.wire.listings import Item, Listing
 from aeorsync.wire.sync import KeyedEntry
 
 HIDDEN_PREFIX = "/.aeordb-"

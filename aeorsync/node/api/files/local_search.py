@@ -23,7 +23,6 @@ from aeorsync.errors import BadRequestError
 from aeorsync.node.api.files.listing import listing_item
 from aeorsync.node.api.request.positions import FeedPositions
 from aeorsync.node.api.state.node import Node
-from aeorsync.node.api.web.replies import Item
 from aeorsync.node.search.finder import (
     Finder,
     FoundIn,
@@ -39,6 +38,7 @@ from aeorsync.node.storage.tree.private_folders import is_in_private_store
 from aeorsync.node.storage.tree.views import Child, View
 from aeorsync.runtime.blocking import raise_if_cancelled
 from aeorsync.wire.bodies import RequestBody
+from aeorsync.wire.listings import Item
 from aeorsync.wire.responses import UnsearchedNode
 
 MAX_RESULTS: Final = 100

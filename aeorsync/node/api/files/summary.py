@@ -39,9 +39,9 @@ from aeorsync.node.api.web.endpoint import (
     integer_parameter,
     text_parameter,
 )
-from aeorsync.node.api.web.replies import Item
 from aeorsync.node.storage.tree.views import Child, View
 from aeorsync.runtime import blocking
+from aeorsync.wire.listings import Item
 from aeorsync.wire.sync import KeyedEntry
 
 MAX_FILES: Final = 100_000

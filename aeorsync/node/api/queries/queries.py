@@ -49,11 +49,11 @@ from aeorsync.node.api.web.endpoint import (
     text_header,
     walk_response,
 )
-from aeorsync.node.api.web.replies import Item, Listing
 from aeorsync.node.api.web.sse import EVENT_STREAM_TYPE, KEEPALIVE_HEADER
 from aeorsync.node.storage.tree.views import Child, View
 from aeorsync.runtime import blocking
 from aeorsync.wire.limits import MAX_PAGE, MAX_QUERY_JSON, MIB
+from aeorsync.wire.listings import Item, Listing
 
 _CURSOR_PATTERN: Final = re.compile(r"(-?[0-9]{1,18})?(/.*)", re.DOTALL)
 _SIGN_OFFSET: Final = 1 << 63
