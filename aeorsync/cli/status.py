@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated
 
 import msgspec
 import typer
@@ -10,12 +10,8 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from aeorsync.cli.admin.peers import explain_no_peers
-from aeorsync.cli.admin.suspensions import (
-    list_suspensions,
-    render_suspensions,
-    render_weaker_denials,
-)
-from aeorsync.cli.attention import fetch_attention, render_attention
+from aeorsync.cli.admin.suspensions import list_suspensions
+from aeorsync.cli.attention import describe_evictions, fetch_attention, render_attention
 from aeorsync.cli.cluster.safety import fetch_safety, node_names, render_answer, render_nodes
 from aeorsync.cli.commands import Commands, flag
 from aeorsync.cli.expiries import Expiry, list_expiring, render_expiring
@@ -39,24 +35,10 @@ if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.attention import AttentionItem
     from aeorsync.wire.conflicts import ConflictsReply
-    from aeorsync.wire.members import Return
     from aeorsync.wire.safety import SafetyReply
-    from aeorsync.wire.status import BackupStatus, ExposedKey, SearchState, StatusReply
-    from aeorsync.wire.suspensions import SuspensionItem
+    from aeorsync.wire.status import BackupStatus, ExposedKey, StatusReply
 
 commands = Commands()
-_MAX_PATHS_SHOWN: Final = 10
-_SHOWN_FROM_STATUS: Final = frozenset(
-    {
-        "key-exposed",
-        "shut-out",
-        "long-absence",
-        "versions-fill-disk",
-        "bucket-shared",
-        "search-stopped",
-    }
-)
-"""The node's own attention entries that are rendered from its status, as for older nodes."""
 
 
 @commands.command("status")
@@ -95,13 +77,17 @@ def status(
         "more_conflicts": conflicts["more"],
     }
     printable = escape_json(reply)
-    if attention is None:
-        warnings = _render_older_warnings(printable, suspensions, node)
-    else:
-        others = [item for item in attention if item["id"] not in _SHOWN_FROM_STATUS]
-        warnings = list(render_attention(others, node, has_answer=safety is not None))
-    if reply.get("full_disk") and not caller.as_json:
+    warnings: list[RenderableType] = [
+        *render_attention(attention or [], node, has_answer=safety is not None),
+        *_render_exposed_keys(printable["exposed_keys"], node),
+    ]
+    if reply["full_disk"] and not caller.as_json:
         warnings += _render_trash_size(node)
+    notes = (
+        describe_evictions(printable["old_versions"], attention or []),
+        printable["untrusted_proxy"],
+    )
+    warnings += (Text(f"  {note}", "yellow") for note in notes if note)
     caller.show(
         {**reply, **extra_fields},
         lambda _: [
@@ -113,8 +99,8 @@ def status(
     )
     if check:
         _require_no_attention(attention, node)
-        if safety is None:  # its list then lacks missing copies
-            raise _cannot_check(node)
+        if safety is None:  # the list may then lack missing copies
+            raise CommandError(f"{node.request_url} cannot tell whether the files are safe")
         if safety["state"] == "unknown":  # the list gives a silent node some time to return
             raise CommandError("it is not known yet whether the files are safe; check again soon")
 
@@ -141,26 +127,22 @@ def _check_storage(caller: RequestOptions, node: TargetNode) -> tuple[list[objec
 def _require_no_attention(attention: list[JsonOf[AttentionItem]] | None, node: TargetNode) -> None:
     """End the command with a code other than 0, unless the attention list is known to be empty."""
     if attention is None:
-        raise _cannot_check(node)
+        raise CommandError(
+            f"{node.request_url} cannot tell whether anything needs attention. Use a root key or "
+            "a login"
+        )
     if attention:
         raise typer.Exit(Exit.ATTENTION)
-
-
-def _cannot_check(node: TargetNode) -> CommandError:
-    return CommandError(
-        f"{node.request_url} cannot tell whether anything needs attention. Use a root key or a "
-        "login. If the node is older than 0.6.0, upgrade it"
-    )
 
 
 def _render_cluster(
     reply: JsonOf[StatusReply], safety: JsonOf[SafetyReply] | None, node: TargetNode
 ) -> list[RenderableType]:
-    """Render the answer and the nodes. An older node knows only its own peer connections."""
+    """Render the answer and the nodes. Without an answer, render the peer connections."""
     lines = [*render_answer(safety, node), Text()]
     if safety:
-        absence = reply.get("absence")
-        # While a decision is due, each connection only repeats what the notice below explains.
+        absence = reply["absence"]
+        # While a decision is due, each connection only repeats what the attention list explains.
         awaits_decision = absence is not None and absence["files"] is not None
         notes = [] if awaits_decision else connection_notes(reply["peers"], node_names(safety))
         lines.append(Group(render_nodes(safety), *notes))
@@ -188,28 +170,13 @@ def _render_trash_size(node: TargetNode) -> list[RenderableType]:
     ]
 
 
-def _render_older_warnings(
-    reply: JsonOf[StatusReply], suspensions: list[JsonOf[SuspensionItem]], node: TargetNode
-) -> list[RenderableType]:
-    """Render the warnings of a node without an attention list, as it has worded them."""
-    backup = reply.get("backup")
-    warnings = [reply.get("lost_packs"), reply.get("full_disk")]
-    if backup and backup["warning"] != NO_BACKUP_ADVICE:  # `_render_backup` shows that
-        warnings.append(backup["warning"])
-    lines = [Text(f"  {warning}", "yellow") for warning in warnings if warning]
-    return [*lines, *render_suspensions(suspensions, node, "  "), *render_weaker_denials(node)]
-
-
 def _show_folders_instead(caller: RequestOptions, node: TargetNode, *, check: bool) -> int:
     """Print the status of the synced folders, unless the caller asked about a particular node."""
     from aeorsync.cli.sync.status import show_status  # noqa: PLC0415  # loads the registry
     from aeorsync.device.service.folder_list import list_folders  # noqa: PLC0415
 
     attention = fetch_attention(node)
-    if attention is None:
-        warnings = render_suspensions(list_suspensions(node), node)
-    else:
-        warnings = list(render_attention(attention, node, has_answer=False))
+    warnings = render_attention(attention or [], node, has_answer=False)
     for line in (*warnings, *render_expiring(list_expiring(node))):
         print_lines(line, err=caller.as_json)
     if check:
@@ -235,50 +202,16 @@ def _render_status(
     node: TargetNode,
 ) -> list[RenderableType]:
     head = Text.assemble(
-        (reply.get("name") or "The node", "bold"),
+        (reply["name"] or "The node", "bold"),
         f" is running aeorsync {reply['version']} at ",
         (escape_unprintable(node.request_url), "bold"),
-    )
-    problems = (
-        reply.get("shut_out"),
-        reply.get("held_back"),
-        reply.get("old_versions"),
-        reply.get("untrusted_proxy"),
     )
     return [
         head,
         _render_conflict_count(conflicts, node),
-        *_render_backup(reply.get("backup")),
-        *_render_long_absence_notice(reply.get("absence"), node),
-        *_render_search_problem(reply.get("search")),
-        *_render_exposed_keys(reply.get("exposed_keys") or [], node),
+        *_render_backup(reply["backup"]),
         *warnings,
         *render_expiring(expiring),
-        *(Text(f"  {problem}", "red") for problem in problems if problem),
-    ]
-
-
-def _render_long_absence_notice(
-    absence: JsonOf[Return] | None, node: TargetNode
-) -> list[RenderableType]:
-    """Render the decision that a node needs after a long absence before it exchanges files."""
-    if absence is None:
-        return []
-    day = format_time(absence["since"]).partition(" ")[0]
-    since = "was in a cluster of its own" if absence.get("apart") else f"offline since {day}"
-    if absence["files"] is None:
-        text = f"{since}: waiting for another node to report deletions"
-        return [Text(f"  {text}", "yellow")]
-    shown = absence["examples"][:_MAX_PATHS_SHOWN]
-    omitted = absence["files"] - len(shown)
-    delete, keep = (node_command(node, "peers", "decide", word) for word in ("delete", "keep"))
-    return [
-        Text(f"  {since}; other nodes deleted these files in the meantime:", "yellow"),
-        *(Text(f"    {escape_unprintable(path)}") for path in shown),
-        *([Text(f"    and {omitted:,} more")] if omitted else []),
-        Text("  Syncing is paused until you decide:", "yellow"),
-        Text(f"    {delete}    also delete them on this node", "cyan"),
-        Text(f"    {keep}      restore them on all nodes", "cyan"),
     ]
 
 
@@ -286,50 +219,25 @@ def _render_backup(backup: JsonOf[BackupStatus] | None) -> Iterator[Text]:
     if backup:
         no_time = "unknown" if (backup["warning"] or "").startswith(UNKNOWN_BACKUP) else "none"
         yield Text(f"  last backup: {format_time(backup['last_success_at'] or 0) or no_time}")
-        if checked_ms := backup.get("last_checked_at"):
+        if checked_ms := backup["last_checked_at"]:
             yield Text(f"  backup fully checked: {format_time(checked_ms)}")
         if backup["warning"] == NO_BACKUP_ADVICE:
             yield Text(f"  {NO_BACKUP_ADVICE}", "yellow")
 
 
-def _render_search_problem(search: JsonOf[SearchState] | None) -> list[RenderableType]:
-    """Render the reason why search is unavailable, if it is."""
-    problem = search.get("problem") if search else None
-    return (
-        [Text(f"  search is unavailable: {escape_unprintable(problem)}", "yellow")]
-        if problem
-        else []
-    )
-
-
-def _render_exposed_keys(
-    keys: Sequence[JsonOf[ExposedKey]], node: TargetNode
-) -> list[RenderableType]:
-    """Render the paths of keys found among the synced files, and the steps to take."""
-    if not keys:
-        return []
-    gone = " (deleted, but it can be restored)"
-    lines = [
-        f"    {escape_unprintable(one['path'])}{gone if one['is_deleted'] else ''}" for one in keys
-    ]
-    purge_paths = dict.fromkeys(one["folder"] or one["path"] for one in keys)
-    purges = [node_command(node, "purge", path) for path in purge_paths]
-    if not any(one["is_valid"] for one in keys):
-        return [
-            Text("  The synced files contain keys that are not valid for this cluster:", "yellow"),
-            *(Text(line, "yellow") for line in lines),
-            *(Text(f"    {purge}", "cyan") for purge in purges),
-        ]
-    return [
-        Text("  THE SYNCED FILES CONTAIN A KEY OF THIS CLUSTER.", "bold red"),
-        Text("  Anyone who can read it can read and change everything:", "red"),
-        *(Text(line, "red") for line in lines),
-        Text("  1. Upgrade aeorsync on all machines that sync that folder.", "yellow"),
-        Text("  2. Replace the signing key and the root keys, on a server:", "yellow"),
-        Text("     aeorsync key rotate", "cyan"),
-        Text("  3. Remove the files with all their versions:", "yellow"),
-        *(Text(f"     {purge}", "cyan") for purge in purges),
-    ]
+def _render_exposed_keys(keys: Sequence[JsonOf[ExposedKey]], node: TargetNode) -> Iterator[Text]:
+    """Render the stored keys that need no attention, and the commands that purge all keys."""
+    if invalid := [key for key in keys if not key["is_valid"]]:
+        yield Text(
+            "  The synced files contain keys that are not valid for this cluster:", "yellow"
+        )
+        for key in invalid:
+            remark = " (deleted, but it can be restored)" if key["is_deleted"] else ""
+            yield Text(f"    {escape_unprintable(key['path'])}{remark}", "yellow")
+    if keys:
+        yield Text("  To remove the files that contain keys, with all their versions:", "yellow")
+    for path in dict.fromkeys(key["folder"] or key["path"] for key in keys):
+        yield Text(f"    {node_command(node, 'purge', path)}", "cyan")
 
 
 def _render_conflict_count(conflicts: JsonOf[ConflictsReply], node: TargetNode) -> Text:

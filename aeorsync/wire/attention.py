@@ -16,6 +16,11 @@ NO_BACKUP_ADVICE: Final = (
 """Shown only in the status. Having no backup may be a choice, so it needs no attention."""
 UNKNOWN_BACKUP: Final = "The backup's status cannot be read"
 """How the warning begins if a node cannot tell whether it has a backup."""
+ABSENCE_CHOICES: Final = (
+    "aeorsync peers decide delete (delete them here, too) or aeorsync peers decide keep (bring "
+    "them back on all nodes)"
+)
+"""How the entry ``long-absence`` ends once the user can decide."""
 
 
 class AttentionItem(msgspec.Struct, frozen=True, kw_only=True):

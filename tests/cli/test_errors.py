@@ -123,6 +123,7 @@ def test_ctrl_c_during_cluster_leave_exits_with_the_interrupted_code(
     aeorsync: Call, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     state = {"node_id": 1, "lines": [], "done": False, "problem": None, "files": 0}
+    state |= {"name": None, "backup": None}
     monkeypatch.setattr("aeorsync.cli.cluster.overview.send_request", lambda *_, **__: state)
     send_request = Mock(side_effect=[state, state, KeyboardInterrupt])
     monkeypatch.setattr("aeorsync.cli.cluster.command.send_request", send_request)

@@ -29,63 +29,41 @@ from aeorsync.wire.suspensions import explain
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
-    from aeorsync.wire.keys import KeysReply
     from aeorsync.wire.suspensions import SuspensionItem, SuspensionsReply, UploadsReply
-    from aeorsync.wire.users import UsersReply
 
 
 def list_suspensions(node: TargetNode) -> list[JsonOf[SuspensionItem]]:
-    """Return the suspensions that the caller can resume. An older node has none."""
+    """Return the suspensions that the caller can resume."""
     try:
         reply: JsonOf[SuspensionsReply] = send_request(node, "GET", "/auth/suspensions")
     except CommandError as error:
-        if isinstance(error.__cause__, NotFoundError | DeniedError):
+        if isinstance(error.__cause__, NotFoundError | DeniedError):  # AeorDB has no such route
             return []
         raise
     return reply["suspensions"]
 
 
 def render_suspensions(
-    suspensions: list[JsonOf[SuspensionItem]], node: TargetNode, indent: str = ""
+    suspensions: list[JsonOf[SuspensionItem]], node: TargetNode
 ) -> list[RenderableType]:
     """Render each suspension with the command that resumes it."""
     lines: list[RenderableType] = []
     for item in suspensions:
         text = _explain(item)
         command = node_command(node, "keys", "resume", item["id"], item["path"])
-        lines.append(Text(indent + escape_unprintable(text), "yellow"))
-        lines.append(Text(f"{indent}  {escape_unprintable(command)}", "cyan"))
+        lines.append(Text(escape_unprintable(text), "yellow"))
+        lines.append(Text(f"  {escape_unprintable(command)}", "cyan"))
     return lines
 
 
-def render_weaker_denials(node: TargetNode) -> list[Text]:
-    """Render a warning if a node before 0.6.0 has denials, for it ignores what clients report."""
-    try:
-        keys: JsonOf[KeysReply] = send_request(node, "GET", "/auth/keys/admin")
-        users: JsonOf[UsersReply] = send_request(node, "GET", "/system/users")
-    except CommandError as error:
-        if isinstance(error.__cause__, NotFoundError | DeniedError):
-            return []
-        raise
-    denials = [key.get("follow") for key in keys["items"] if not key.get("is_revoked")]
-    denials += (user.get("follow") for user in users["items"])
-    text = (
-        "  This node is older than 0.6.0, and protects its denials less: a denied item can "
-        "become visible if this computer uploads it under another name. Upgrade the node."
-    )
-    return [Text(text, "yellow")] if any(denials) else []
-
-
 def _explain(item: JsonOf[SuspensionItem]) -> str:
-    others = item.get("other_paths", ())
-    is_precaution = item.get("is_precaution", False)
     return explain(
         item["holder"],
         item["label"],
         item["path"],
         item["reason"],
-        others,
-        is_precaution=is_precaution,
+        item["other_paths"],
+        is_precaution=item["is_precaution"],
     )
 
 
@@ -95,7 +73,7 @@ def find_suspension(node: TargetNode, name: str, path: str | None) -> JsonOf[Sus
         item
         for item in list_suspensions(node)
         if name in {item["id"], item["label"]}
-        and path in {None, item["path"], *item.get("other_paths", ())}
+        and path in {None, item["path"], *item["other_paths"]}
     ]
     if len(matches) == 1:
         return matches[0]
@@ -115,17 +93,9 @@ def confirm_uploads(
     Returns the request field that ties the resume to this list.
     """
     print_notice(_explain(item))
-    try:
-        reply: JsonOf[UploadsReply] = send_request(
-            node, "GET", f"/auth/suspensions/{item['id']}/uploads"
-        )
-    except CommandError as error:
-        if not isinstance(error.__cause__, NotFoundError):
-            raise
-        print_notice("This node cannot list the recent uploads. Check them yourself.")
-        warn_of_unmatched_denied_paths(node, denied)
-        confirm("Resume?", assume_yes=False)
-        return {}
+    reply: JsonOf[UploadsReply] = send_request(
+        node, "GET", f"/auth/suspensions/{item['id']}/uploads"
+    )
     print_lines(*_render_uploads(reply, denied), err=True)
     listed = {one["path"] for one in reply["uploads"]}
     warn_of_unmatched_denied_paths(node, (path for path in denied if path not in listed))

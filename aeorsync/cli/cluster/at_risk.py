@@ -10,9 +10,7 @@ from aeorsync.cli.output.text import aligned_lines
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.requests import send_request
 from aeorsync.config.settings import TargetNode
-from aeorsync.config.values import CommandError
 from aeorsync.core.plurals import format_size
-from aeorsync.errors import NotFoundError
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
@@ -38,13 +36,7 @@ def at_risk(*, caller: RequestOptions) -> None:
 
 
 def _fetch_files_at_risk(node: TargetNode) -> FilesAtRisk:
-    try:
-        safety: JsonOf[SafetyReply] = send_request(node, "GET", "/sync/safety")
-    except CommandError as error:
-        if isinstance(error.__cause__, NotFoundError):
-            text = f"{node.request_url} is too old to count the copies of files. Upgrade it"
-            raise CommandError(text) from error
-        raise
+    safety: JsonOf[SafetyReply] = send_request(node, "GET", "/sync/safety")
     files: list[JsonOf[FileAtRisk]] = []
     more_on = None
     query: str | None = ""

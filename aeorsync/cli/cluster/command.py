@@ -152,12 +152,12 @@ def info(*, caller: RequestOptions) -> None:
     """Show a node's name, id, address and cluster."""
     node = at_living_node(caller.node)
     status = overview.fetch_status(node)
-    address = status.get("address") or node.request_url
+    address = status["address"] or node.request_url
     details = {
         "node_id": status["node_id"],
-        "name": status.get("name"),
+        "name": status["name"],
         "address": address,
-        "cluster": status.get("cluster"),
+        "cluster": status["cluster"],
         "version": status["version"],
     }
     caller.show(details, lambda _: _render_node_info(escape_json(status), escape_json(address)))
@@ -227,8 +227,8 @@ def leave(
         return
     status = overview.fetch_status(node)
     orphans = _describe_orphaned_data(node, status["node_id"])
-    name = escape_unprintable(status.get("name") or node.url)
-    if (backup := status.get("backup")) and backup["last_success_at"]:
+    name = escape_unprintable(status["name"] or node.url)
+    if (backup := status["backup"]) and backup["last_success_at"]:
         print_warning(f"{name} makes a backup. To keep having one, set it up on another server.")
     if remove:
         text = (
@@ -318,6 +318,7 @@ def push_config(
     other = TargetNode(url, _root_key_for(url, join_token), resolve_target(url, None).cluster_ca)
     other = other.at_exact_url()
     ours, theirs = overview.fetch_status(node), overview.fetch_status(other)
+    # An AeorDB node sends only its id and its peers.
     if ours.get("cluster") and ours.get("cluster") == theirs.get("cluster"):
         details = {"address": url, "node_id": theirs["node_id"], "cluster": ours["cluster"]}
         text = f"{escape_unprintable(url)} is in this cluster; its settings sync automatically"
@@ -332,9 +333,9 @@ def push_config(
 
 def _render_node_info(status: JsonOf[StatusReply], address: str) -> list[RenderableType]:
     rows = [
-        ("node", f"{status.get('name') or ''} {status['node_id']}".strip()),
+        ("node", f"{status['name'] or ''} {status['node_id']}".strip()),
         ("address", address),
-        ("cluster", status.get("cluster") or "unknown: the node is too old"),
+        ("cluster", status["cluster"]),
     ]
     lines: list[RenderableType] = [
         Text.assemble((f"{word:<9}", "dim"), text) for word, text in rows
@@ -453,7 +454,7 @@ def _describe_orphaned_data(node: TargetNode, node_id: int) -> str:
             node, "GET", f"{MEMBERS_ROUTE}/{node_id}/orphans", deadline_s=_ORPHANS_TIMEOUT_S
         )
     except CommandError as error:
-        if isinstance(error.__cause__, NotFoundError):  # older nodes do not have this route
+        if isinstance(error.__cause__, NotFoundError):  # it is not a member
             return ""
         raise
     return "\n".join(map(escape_unprintable, reply["lines"]))

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Final, TypedDict, cast
 from rich.console import Group, RenderableType
 from rich.text import Text
 
-from aeorsync.cli.attention import fetch_attention, render_attention
+from aeorsync.cli.attention import describe_evictions, fetch_attention, render_attention
 from aeorsync.cli.cluster.safety import fetch_safety, node_names, render_answer, render_nodes
 from aeorsync.cli.output.tables import format_duration, is_incoming_only, name_cell, peer_name
-from aeorsync.cli.output.text import join_printable, make_table
+from aeorsync.cli.output.text import make_table
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.hints import ADD_SERVER_ADVICE
 from aeorsync.config.requests import JsonResponse, send_request
@@ -17,7 +17,6 @@ from aeorsync.config.settings import TargetNode
 from aeorsync.core.plurals import format_count, format_size, join_first
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.wire.attention import explain_old_key
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
@@ -120,32 +119,29 @@ def fetch_overview(node: TargetNode) -> Overview:
     member_list: JsonOf[MembersReply] = send_request(node, "GET", "/sync/members")
     members = member_list["items"]
     conflicts: JsonOf[ConflictsReply] = send_request(node, "GET", "/sync/conflicts")
-    # Older nodes have no policy fields.
-    policies = []
-    if "consistency" in status:
-        policy_list: JsonOf[PoliciesReply] = send_request(node, "GET", "/sync/policies")
-        policies = policy_list["items"]
-    has_placement = any(one.get("copies") or one.get("zones") for one in policies)
-    has_placement |= any(one.get("leaving") for one in members)
+    policy_list: JsonOf[PoliciesReply] = send_request(node, "GET", "/sync/policies")
+    policies = policy_list["items"]
+    has_placement = any(one["copies"] or one["zones"] for one in policies)
+    has_placement |= any(one["leaving"] for one in members)
     placement: JsonOf[PlacementReply] | None = None
     if has_placement:
         placement = send_request(node, "GET", "/sync/placement")
     return {
         "url": node.request_url,
         "node_id": status["node_id"],
-        "name": status.get("name"),
-        "cluster": status.get("cluster"),
+        "name": status["name"],
+        "cluster": status["cluster"],
         "nodes": summarize_nodes(
             status, members, _placement_by_node(node, placement) if placement else None
         ),
         "placement": placement,
-        "shut_out": status.get("shut_out"),
-        "lost_packs": status.get("lost_packs"),
-        "full_disk": status.get("full_disk"),
-        "old_versions": status.get("old_versions"),
-        "held_back": status.get("held_back"),
-        "unconfirmed_nodes": status.get("unconfirmed_nodes") or [],
-        "rejections": status.get("rejections") or [],
+        "shut_out": status["shut_out"],
+        "lost_packs": status["lost_packs"],
+        "full_disk": status["full_disk"],
+        "old_versions": status["old_versions"],
+        "held_back": status["held_back"],
+        "unconfirmed_nodes": status["unconfirmed_nodes"],
+        "rejections": status["rejections"],
         "consistency": _consistency_levels(status, policies),
         "unwritten": find_folders_without_writers(members, policies),
         "conflict_count": len(conflicts["items"]),
@@ -159,7 +155,7 @@ def _consistency_levels(
     status: JsonOf[StatusReply], policies: list[JsonOf[PolicyState]]
 ) -> list[str]:
     """Return the consistency levels set by the node and by folder policies."""
-    levels = {status.get("consistency"), *(one["consistency"] for one in policies)}
+    levels = {status["consistency"], *(one["consistency"] for one in policies)}
     return sorted(map(str, levels - {None}))
 
 
@@ -206,8 +202,8 @@ def summarize_nodes(
         one["node_id"]: one for one in members if not one["removed_at"]
     }
     member_ids = {*known, status["node_id"]}
-    own = {"label": None, "address": status.get("address"), **known.pop(status["node_id"], {})}
-    own |= {"name": status.get("name"), "node_id": status["node_id"]}
+    own = {"label": None, "address": status["address"], **known.pop(status["node_id"], {})}
+    own |= {"name": status["name"], "node_id": status["node_id"]}
     summaries = [_summarize_node(own, None, THIS_NODE)]
     summaries += [
         _summarize_node({**known.pop(at, {}), **peer}, peer) for at, peer in connections.items()
@@ -225,12 +221,15 @@ def summarize_nodes(
 def _summarize_node(
     fields: JsonResponse, connection: JsonOf[PeerState] | None, presence: str | None = None
 ) -> NodeSummary:
-    """Summarize a node from the ``fields`` of its membership, overridden by its connection's."""
+    """Summarize a node from the ``fields`` of its membership, overridden by its connection's.
+
+    A peer need not be a member, so the fields of the membership may be missing.
+    """
     member = cast("JsonOf[MemberState]", fields)
     behind = since = reason = None
     if connection is not None:
-        behind, since = connection.get("behind_since"), connection.get("since")
-        reason = connection.get("reason") or connection["sync_status"]["last_error"]
+        behind, since = connection["behind_since"], connection["since"]
+        reason = connection["reason"] or connection["sync_status"]["last_error"]
     return {
         "node_id": member["node_id"],
         "name": peer_name(member) if member["address"] or member.get("name") else None,
@@ -244,7 +243,7 @@ def _summarize_node(
         "since": since,
         "reason": reason,
         "is_member": True,
-        "transfer": None if connection is None else connection.get("progress"),
+        "transfer": None if connection is None else connection["progress"],
         "waiting_paths": list(member.get("waiting_paths") or ()),
         "awaits_acknowledgement": _awaits_acknowledgement(member, connection),
     }
@@ -257,7 +256,7 @@ def _awaits_acknowledgement(
 
     Its lag is then unknown. An AeorDB peer publishes no version, and never acknowledges.
     """
-    if connection is None or connection.get("direction") == "pull":
+    if connection is None or connection["direction"] == "pull":
         return False
     return bool(member.get("version")) and member.get("queue_size", 0) is None
 
@@ -265,11 +264,11 @@ def _awaits_acknowledgement(
 def _presence_label(member: JsonOf[MemberState], connection: JsonOf[PeerState] | None) -> str:
     if connection is None:
         return str(member.get("presence") or "no link")
-    if not connection.get("enabled", True):
+    if not connection["enabled"]:
         return "paused"
     if is_incoming_only(connection):
         return "active"
-    state, reported = str(connection["state"]), str(connection.get("presence") or "active")
+    state, reported = str(connection["state"]), str(connection["presence"])
     # The presence of a newly connected peer is not known yet.
     return (
         reported
@@ -290,13 +289,13 @@ def render_overview(reply: Overview, target: TargetNode) -> list[RenderableType]
     ]
     attention = reply["attention"] or []
     notes += render_attention(attention, target, has_answer=safety is not None, indent="")
-    notes += [Text(text, "yellow") for text in _describe_problems(reply, target)]
+    notes += [Text(text, "yellow") for text in _describe_notes(reply, target)]
     # As a group they are wrapped between words, like the notes of `aeorsync peers list`.
     return [*render_answer(safety, target), Text(), rows, Group(*notes)]
 
 
 def _render_presence(nodes: list[NodeSummary]) -> RenderableType:
-    """Render all that an older node knows of the others: whether it hears from them."""
+    """Render whether the node hears from the others, if it has failed to count the copies."""
     rows = make_table("NODE", "PRESENCE")
     for node in nodes:
         presence = Text(node["presence"], PRESENCE_COLORS.get(node["presence"], ""))
@@ -386,14 +385,13 @@ def format_speed(transfer: JsonOf[CycleProgress]) -> str:
     took_ms = SystemClock().now_ms() - transfer["started_at"]
     if took_ms < _MIN_SPEED_SAMPLE_MS:
         return ""
-    # Older nodes report only `bytes_done`, which includes the chunks that were not sent.
-    sent = transfer.get("bytes_sent", transfer["bytes_done"])
+    sent = transfer["bytes_sent"]  # `bytes_done` includes the chunks that were not sent
     return f"{format_size(sent * 1000 // took_ms)}/s"
 
 
 def describe_leaving(state: JsonOf[LeavingState]) -> str:
     """Summarize the progress of a node that is leaving."""
-    if state["done"] and state.get("deleted"):
+    if state["done"] and state["deleted"]:
         reason = f" ({state['problem']})" if state["problem"] else ""
         versions = format_count(state["deleted"], "old or deleted version")
         return f"other nodes have all current files, but lack {versions}{reason}"
@@ -422,35 +420,10 @@ def _folder_from_glob(folder: str) -> str:
     return folder.removesuffix("/**") or "/"
 
 
-def _describe_problems(reply: Overview, target: TargetNode) -> Iterator[str]:
-    """Yield a message for each problem that is not on the attention list."""
-    listed = {item["id"] for item in reply["attention"] or ()}  # 0.5.0 lists none of these
-    warnings = [
-        None if "shut-out" in listed else reply.get("shut_out"),
-        None if "bucket-shared" in listed else reply.get("held_back"),
-    ]
-    own_warnings = [None if "versions-fill-disk" in listed else reply.get("old_versions")]
-    if reply["attention"] is None:  # an older node has only these fields
-        warnings.append(reply.get("lost_packs"))
-        own_warnings.append(reply.get("full_disk"))
-        if unconfirmed := reply.get("unconfirmed_nodes"):
-            yield explain_old_key(join_printable(unconfirmed))
-    yield from filter(None, warnings)
-    for text in filter(None, own_warnings):
-        yield f"{display_name(reply['nodes'][0])}: {text}"
-    are_writers_listed = any(entry_id.startswith("policy-writers:") for entry_id in listed)
-    for folder in reply.get("unwritten", ()):
-        names = join_printable(folder["writers"])
-        if are_writers_listed:  # the entry says what to do, but names no node
-            yield f"{folder['path']}: its files were last on {names}"
-            continue
-        command = node_command(
-            target, "policies", "set", _folder_from_glob(folder["path"]), "--writers", "NODE"
-        )
-        yield (
-            f"{folder['path']}: nodes that joined later lack files that were last on {names}. "
-            f"No other node may write there. Choose a node that has the files: {command}"
-        )
+def _describe_notes(reply: Overview, target: TargetNode) -> Iterator[str]:
+    """Yield a message for each matter that is worth knowing, but needs no attention."""
+    if evictions := describe_evictions(reply["old_versions"], reply["attention"] or []):
+        yield f"{display_name(reply['nodes'][0])}: {evictions}"
     if count := reply["conflict_count"]:
         shown = (
             f"{count}+ conflicts" if reply["more_conflicts"] else format_count(count, "conflict")
@@ -465,6 +438,6 @@ def _advise_on_even_voters(reply: Overview) -> Iterator[str]:
     """Yield advice if a quorum is used, and one more voter would let one more node fail."""
     voters = sum(node["is_member"] and not node["replica_only"] for node in reply["nodes"])
     needed = voters // 2 + 1
-    if "quorum" in reply.get("consistency", ()) and voters % 2 == 0:
+    if "quorum" in reply["consistency"] and voters % 2 == 0:
         tolerance = f"{voters - needed or 'none'} can fail; with one more node, {needed - 1} can"
         yield f"a quorum of {voters} nodes is {needed}, so {tolerance}"

@@ -29,7 +29,7 @@ def offer_to_remove_service(
     if not (is_own_server(node) and find_managers(ServiceName.NODE.definition())):
         return
     folder = DataFolder(app_directory("XDG_DATA_HOME"))
-    if _is_second_local_node(node) or _cluster_of(folder) != status.get("cluster"):
+    if _is_second_local_node(node) or _cluster_of(folder) != status["cluster"]:
         return
     if may_ask and ask_yes_no("Stop this server, and remove its service?", default=True):
         with make_console(err=True).status("Stopping the server"):

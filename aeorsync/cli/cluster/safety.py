@@ -18,7 +18,6 @@ from aeorsync.config.requests import send_request
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.plurals import format_count, format_size, join_first
-from aeorsync.errors import NotFoundError
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
@@ -30,13 +29,12 @@ _MAX_NAMES_SHOWN: Final = 3
 
 
 def fetch_safety(node: TargetNode) -> JsonOf[SafetyReply] | None:
-    """Return the node's answer, or None if it is too old or fails to give one."""
+    """Return the node's answer, or None if it fails to give one."""
     try:
         reply: JsonOf[SafetyReply] = send_request(node, "GET", "/sync/safety")
     except CommandError as error:
         # A failure must not hide the rest of the status, which may explain it.
-        if not isinstance(error.__cause__, NotFoundError):
-            print_escaped_warning(f"The copies of your files were not counted: {error.message}")
+        print_escaped_warning(f"The copies of your files were not counted: {error.message}")
         return None
     return reply
 

@@ -108,7 +108,7 @@ class NodeRow:
     @property
     def is_paused(self) -> bool:
         """Whether the peer connection is paused."""
-        return self.connection is not None and not self.connection.get("enabled", True)
+        return self.connection is not None and not self.connection["enabled"]
 
 
 def build_node_rows(
@@ -120,7 +120,7 @@ def build_node_rows(
 
 
 def _format_transfer_speed(connection: JsonOf[PeerState] | None) -> str:
-    running = connection.get("progress") if connection else None
+    running = connection["progress"] if connection else None
     if not running:
         return ""
     where = _DIRECTION_LABELS.get(running["direction"], "")
@@ -128,7 +128,7 @@ def _format_transfer_speed(connection: JsonOf[PeerState] | None) -> str:
 
 
 def _format_transfer_progress(connection: JsonOf[PeerState] | None) -> str:
-    running = connection.get("progress") if connection else None
+    running = connection["progress"] if connection else None
     if not running:
         return ""
     done, total = running["files_done"], running["files_total"]
@@ -254,9 +254,7 @@ class ClusterView(App[None]):
         while True:
             self._refresh_needed.clear()
             await self._refresh_status()
-            is_moving = any(
-                row.connection and row.connection.get("progress") for row in self._rows
-            )
+            is_moving = any(row.connection and row.connection["progress"] for row in self._rows)
             pause = _TRANSFER_POLL_INTERVAL_S if is_moving else _POLL_INTERVAL_S
             await wait_for_event(self._refresh_needed, pause)
             await asyncio.sleep(_REFRESH_DEBOUNCE_S)
@@ -275,9 +273,7 @@ class ClusterView(App[None]):
             self._error_text = ""
             number = len(conflicts["items"])
             text = (
-                f"{number}+ conflicts"
-                if conflicts.get("more")
-                else format_count(number, "conflict")
+                f"{number}+ conflicts" if conflicts["more"] else format_count(number, "conflict")
             )
             self._conflicts = text if number else ""
             self._draw_node_table(build_node_rows(status, members["items"]))
@@ -436,7 +432,7 @@ class ClusterView(App[None]):
 
         async def ask_for_confirmation() -> str:
             orphans: list[str] = []
-            with suppress(NotFoundError):  # older nodes do not have this route
+            with suppress(NotFoundError):  # it is not a member
                 reply: JsonOf[OrphansReply] = await self._client.call(
                     "GET", f"{member}/orphans", deadline_s=_ORPHANS_TIMEOUT_S
                 )

@@ -129,16 +129,3 @@ def test_denying_a_file_advises_denying_a_folder(run: Run, node: NodeProcess) ->
         done = run(*command, "--read", "advice", "--deny", "advice/hr/pay")
         assert b"/advice/hr/pay is a file" in done.stderr
     assert b"is a file" not in run("users", "set", "Gus", "--deny", "advice/hr").stderr
-
-
-def test_status_warns_of_an_older_node_only_if_it_has_denials(
-    tmp_path, run: Run, monkeypatch
-) -> None:
-    monkeypatch.setattr("aeorsync.cli.status.fetch_attention", lambda _: None)
-    with NodeProcess(tmp_path / "older") as older:
-        login = {"AEORSYNC_URL": older.url, "AEORSYNC_KEY": older.key}
-        older.put("/docs/hr/pay")
-        run("keys", "create", "ann", "--read", "docs", **login)
-        assert b"protects its denials less" not in run("status", **login).stdout
-        run("users", "add", "Bo", "--read", "docs", "--deny", "docs/hr", **login)
-        assert b"protects its denials less" in run("status", **login).stdout

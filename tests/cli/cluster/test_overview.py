@@ -13,7 +13,8 @@ from tests.support.commands.peer_reply import USUAL_PEER
 from tests.support.messages import assert_mentions
 
 TARGET = TargetNode("http://alpha:1", None, None)
-OLDER_NODE = {"safety": None, "attention": None, "conflict_count": 0, "more_conflicts": False}
+WITHOUT_ANSWER = {"safety": None, "attention": [], "conflict_count": 0, "more_conflicts": False}
+WITHOUT_ANSWER |= {"old_versions": None, "consistency": []}
 
 
 def peer(node_id: int, **fields: Any) -> dict[str, Any]:
@@ -32,7 +33,7 @@ def render_overview_text(
     **more: Any,
 ) -> str:
     status = {"node_id": 1, "name": "alpha", "address": None, "peers": peers}
-    fields = {**OLDER_NODE, **more}
+    fields = {**WITHOUT_ANSWER, **more}
     console = Console(width=80, no_color=True, record=True, highlight=False, markup=False)
     console.print(
         *overview.render_overview(
@@ -43,7 +44,7 @@ def render_overview_text(
     return "\n".join(line.rstrip() for line in console.export_text().splitlines())
 
 
-def test_an_older_node_lists_the_names_and_does_not_claim_that_all_is_in_sync() -> None:
+def test_a_node_without_an_answer_lists_the_names_and_does_not_claim_to_be_in_sync() -> None:
     text = render_overview_text(
         [peer(2, name="beta"), peer(3, label="mum's")], [member(1), member(2), member(3)]
     )
@@ -110,6 +111,7 @@ def test_the_reason_why_a_node_cannot_fetch_its_share_is_shown() -> None:
 
 def test_a_leaving_node_shows_its_progress() -> None:
     state = {"leaving": True, "done": False, "problem": None, "files": 3, "bytes": 5000}
+    state |= {"deleted": 0}
     members = [member(1), member(2, leaving=True)]
     text = render_overview_text([peer(2, name="beta")], members, {2: {"leaving": state}})
     assert "beta: leaving: 3 files (5.0 kB) to hand over" in text
@@ -136,30 +138,6 @@ def test_a_folder_without_writers_is_listed_with_its_last_writer() -> None:
     ]
     found = overview.find_folders_without_writers(members, [photos, *others])
     assert found == [{"path": "/photos/**", "writers": ["nas"]}]
-    text = " ".join(render_overview_text([peer(2)], members, unwritten=found).split())
-    assert_mentions(text, "/photos/**", "last on nas")
-    assert "aeorsync policies set /photos --writers NODE" in text
-
-
-def test_trouble_that_is_on_the_attention_list_is_shown_once() -> None:
-    fields = {
-        "shut-out": "shut_out",
-        "bucket-shared": "held_back",
-        "versions-fill-disk": "old_versions",
-    }
-    entries = [
-        {"id": entry_id, "kind": "node", "text": "/photos", "command": ""}
-        for entry_id in (*fields, "policy-writers:00")
-    ]
-    text = render_overview_text(
-        [peer(2)],
-        [member(1), member(2)],
-        attention=entries,
-        unwritten=[{"path": "/photos/**", "writers": ["nas"]}],
-        **dict.fromkeys(fields.values(), "/photos"),
-    )
-    assert text.splitlines()[-1] == "/photos/**: its files were last on nas"  # no entry names it
-    assert text.count("/photos") == 4 + 1
 
 
 def test_conflicts_are_reported_with_the_command_that_lists_them() -> None:
@@ -198,7 +176,7 @@ def test_problems_wrap_between_words(
         peer(2, state="disconnected", reason="no room on the disk of this node; " * 4)
     ]
     nodes = overview.summarize_nodes(status, [], None)
-    print_lines(*overview.render_overview({"nodes": nodes, **OLDER_NODE}, TARGET))
+    print_lines(*overview.render_overview({"nodes": nodes, **WITHOUT_ANSWER}, TARGET))
     lines = capsys.readouterr().out.splitlines()
     assert max(map(len, lines)) <= 80
     assert lines[-1].startswith(("no ", "room ", "on ", "the ", "disk ", "of ", "this ", "node"))
@@ -207,12 +185,6 @@ def test_problems_wrap_between_words(
 def test_addresses_that_never_answered_do_not_count_for_a_quorum() -> None:
     gone = {"state": "disconnected", "presence": "failed", "since": SystemClock().now_ms()}
     assert "quorum" not in render_overview_text([peer(2, **gone)], [], consistency=["quorum"])
-
-
-def test_a_nearly_full_disk_is_reported_by_a_node_without_an_attention_list() -> None:
-    warning = "the data folder's disk is 95 % full"
-    assert warning in render_overview_text([], [], full_disk=warning)
-    assert warning not in render_overview_text([], [], full_disk=warning, attention=[])
 
 
 UNACKNOWLEDGED = {"version": "0.6.0", "queue_size": None, "lag_ms": None}

@@ -1,6 +1,7 @@
 """The status commands begin with the node's answer to "are my files safe?"."""
 
 import json
+import os
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -11,11 +12,16 @@ import pytest
 from aeorsync.config.settings import Exit
 from tests.support.commands.in_process import Call
 from tests.support.commands.peer_reply import USUAL_PEER
+from tests.support.loopback.ports import REFUSING_URL
 from tests.support.messages import assert_mentions
 
 Replies = dict[str, Any]
 ANSWER = "412 files (38.0 GB) are only on nas, because attic is full."
 ATTIC_ID = 5849137240262661
+NULL_IN_STATUS = (
+    *("address", "cluster", "absence", "backup", "shut_out", "lost_packs", "full_disk"),
+    *("old_versions", "held_back", "untrusted_proxy"),
+)
 both_commands = pytest.mark.parametrize("command", ["status", "cluster status"])
 
 
@@ -38,10 +44,13 @@ def replies(aeorsync: Call, monkeypatch: pytest.MonkeyPatch) -> Iterator[Replies
         "/sync/status": {"node_id": 1, "name": "nas", "version": "0.6.0", "peers": [peer]},
         "/sync/safety": {"state": "at-risk", "answer": ANSWER, "files_at_risk": 412},
         "/sync/members": {"items": []},
+        "/sync/policies": {"items": []},
         "/sync/conflicts": {"items": [], "more": False},
         "/attention": {"items": []},
     }
     by_path["/sync/safety"]["nodes"] = nodes
+    by_path["/sync/status"] |= dict.fromkeys(NULL_IN_STATUS) | {"consistency": "eventual"}
+    by_path["/sync/status"] |= {"exposed_keys": [], "unconfirmed_nodes": [], "rejections": []}
 
     class Node(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -73,6 +82,50 @@ def test_the_answer_comes_first_and_only_once(aeorsync: Call, replies: Replies, 
     assert shown.splitlines()[:2] == [ANSWER, "To list the files: aeorsync cluster at-risk"]
     assert shown.count(ANSWER) == 1
     assert "No quorum." in shown
+
+
+@both_commands
+@pytest.mark.parametrize(
+    ("field", "entry_id"),
+    [
+        ("shut_out", "shut-out"),
+        ("held_back", "bucket-shared"),
+        ("old_versions", "versions-fill-disk"),
+        ("lost_packs", "packs-lost"),
+    ],
+)
+def test_a_trouble_is_shown_once(
+    aeorsync: Call, replies: Replies, command: str, field: str, entry_id: str
+):
+    replies["/sync/status"][field] = "Trouble."
+    replies["/attention"]["items"] = [entry(entry_id, "Trouble.")]
+    assert aeorsync(*command.split()).out.count("Trouble.") == 1
+
+
+@both_commands
+@pytest.mark.parametrize("blocked", ["", "Uploads fail."])
+def test_evictions_are_shown_although_they_need_no_attention(
+    aeorsync: Call, replies: Replies, command: str, blocked: str
+):
+    replies["/sync/status"]["old_versions"] = f"{blocked} 3 were evicted.".lstrip()
+    replies["/attention"]["items"] = [entry("versions-fill-disk", blocked)] if blocked else []
+    assert "3 were evicted." in aeorsync(*command.split()).out
+
+
+@both_commands
+def test_the_decision_after_a_long_absence_goes_to_the_node_that_was_asked(
+    aeorsync: Call, replies: Replies, command: str, monkeypatch: pytest.MonkeyPatch
+):
+    text = (  # as 0.6.0 words it
+        "Syncing is paused until you decide: aeorsync peers decide delete (delete them here, too) "
+        "or aeorsync peers decide keep (bring them back on all nodes)"
+    )
+    replies["/attention"]["items"] = [entry("long-absence", text)]
+    url = os.environ["AEORSYNC_URL"]
+    monkeypatch.setenv("AEORSYNC_URL", REFUSING_URL)
+    shown = " ".join(aeorsync(*command.split(), "--url", url).out.split())
+    assert_mentions(shown, f"decide delete --url {url}", f"decide keep --url {url}")
+    assert shown.count("peers decide") == 2
 
 
 @both_commands
@@ -128,11 +181,10 @@ def test_a_peer_that_is_no_member_is_still_named(aeorsync: Call, replies: Replie
 
 
 @both_commands
-@pytest.mark.parametrize("status", [404, 500])
 def test_a_node_without_an_answer_says_so_and_shows_its_peers(
-    aeorsync: Call, replies: Replies, command: str, status: int
+    aeorsync: Call, replies: Replies, command: str
 ):
-    replies["/sync/safety"] = status
+    replies["/sync/safety"] = 500
     replies["/attention"]["items"] = [entry("copies", "Copies are missing.")]
     shown = aeorsync(*command.split()).out
     assert shown.startswith("This node cannot tell whether your files are safe.")
@@ -174,10 +226,3 @@ def test_files_at_risk_are_listed_from_all_pages(aeorsync: Call, replies: Replie
     assert lines[3:5] == ["1 of 2 nas 2.0 kB /a&b", "0 of 3 none 5 bytes /z\\x1b[2J"]
     assert lines[5].startswith("attic has files at risk")
     assert json.loads(aeorsync("cluster", "at-risk", "--json").out)["items"] == [first, last]
-
-
-def test_an_older_node_does_not_pass_for_one_without_files_at_risk(
-    aeorsync: Call, replies: Replies
-):
-    del replies["/sync/safety"]
-    assert "too old" in aeorsync("cluster", "at-risk", code=Exit.FAILED).err

@@ -15,7 +15,7 @@ from tests.support.timing.loops import until
 ORPHAN_WARNING = "3 files in /films are only on attic."
 
 
-@pytest.mark.parametrize("response", [{"lines": [ORPHAN_WARNING]}, NotFoundError("an older node")])
+@pytest.mark.parametrize("response", [{"lines": [ORPHAN_WARNING]}, NotFoundError("not a member")])
 async def test_unreplicated_data_is_listed_before_a_node_is_removed(
     monkeypatch: pytest.MonkeyPatch, response: object
 ) -> None:

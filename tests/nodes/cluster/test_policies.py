@@ -112,7 +112,7 @@ def test_status_explains_files_that_a_new_node_lacks_because_their_writer_is_gon
             there = new.client_flags
             text = run("cluster", "status", *there).stdout.decode()
             assert "in sync" not in text
-            assert_mentions(text, "/photos/**", "last on nas")
+            assert_mentions(" ".join(text.split()), "/photos", "last on nas")
             run("policies", "set", "/photos", "--writers", "old", *there)
             wait_until(lambda: new.read("/photos/one"))
             await_idle(old, new)

@@ -28,4 +28,5 @@ USUAL_PEER: dict[str, Any] = {
     "given_excludes": None,
     "start_time": None,
     "bandwidth_limit": 0,
+    "progress": None,
 }

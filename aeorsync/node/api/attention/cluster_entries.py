@@ -64,7 +64,11 @@ async def list_for_administrator(node: Node) -> list[AttentionItem]:
 
 def _exposed_key(node: Node) -> list[AttentionItem]:
     """List only valid keys. Any other may be another cluster's, and stored on purpose."""
-    paths = [key.path for key in node.files.exposed_keys.found if key.is_valid]
+    paths = [
+        f"{key.path} (deleted, but it can be restored)" if key.is_deleted else key.path
+        for key in node.files.exposed_keys.found
+        if key.is_valid
+    ]
     if not paths:
         return []
     text = (
@@ -181,10 +185,11 @@ async def _unmet_policies(node: Node) -> list[AttentionItem]:
         return []
     member_ids = await node.member.roster.current_ids() | {node.member.node_id}
     zones = await blocking.run(_read_zones, node, member_ids)
+    names = await blocking.run(node.member.node_names)
     return [
         entry
         for folder, policy in table.configured.items()
-        for entry in _check_policy(policy, table.effective_policy(folder), zones)
+        for entry in _check_policy(policy, table.effective_policy(folder), zones, names)
     ]
 
 
@@ -195,14 +200,16 @@ def _read_zones(node: Node, member_ids: frozenset[int]) -> _ZonesByNode:
 
 
 def _check_policy(
-    policy: Policy, effective: PathPolicy, zones: _ZonesByNode
+    policy: Policy, effective: PathPolicy, zones: _ZonesByNode, names: Mapping[int, str]
 ) -> Iterator[AttentionItem]:
     """Yield the entries for the fields that a folder sets itself."""
     folder = policy.folder
     if policy.writers and zones.keys().isdisjoint(policy.writers):
+        writers = ", ".join(names.get(one) or str(one) for one in policy.writers)
         text = (
             f"Nobody can change the files in {folder}, because the nodes that may write there "
-            "have left the cluster. Choose a node that has the files:"
+            f"have left the cluster. The files were last on {writers}, and nodes that joined "
+            "later lack them. Choose a node that has the files:"
         )
         yield _policy_entry(policy, "writers", text, "NODE")
     empty_zones = [zone for zone in policy.zones or () if zone not in zones.values()]

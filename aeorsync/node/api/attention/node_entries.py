@@ -48,6 +48,7 @@ from aeorsync.wire.attention import AttentionItem
 NOTIFICATION_KIND: Final = "notification"
 _CERTIFICATE_WARNING_MS: Final = 14 * DAY_MS
 _MAX_NAMED_FILES: Final = 5
+_MAX_DELETED_FILES: Final = 10
 _MIN_WALK_INTERVAL: Final = 20
 """After a commit, the tree is walked again once this multiple of the last walk's time is over."""
 
@@ -226,11 +227,12 @@ class NotificationHealth:
 async def _outages(node: Node) -> list[AttentionItem]:
     """Return the entries about work that this node has stopped."""
     absence = node.member.absence.pending_check()
+    decision = None if absence is None else describe_pending(absence, _MAX_DELETED_FILES)
     blocked = await blocking.run(describe_blocked_uploads, node.repository, node.wall.now_ms())
     causes = (
         ("shut-out", "node", node.member.rejection.reason),
         ("disk-failing", "disk", _describe_failing_disk(node)),
-        ("long-absence", "node", None if absence is None else describe_pending(absence)),
+        ("long-absence", "node", decision),
         ("versions-fill-disk", "disk", blocked),
         ("bucket-shared", "disk", node.repository.store.copy_warning),
         ("policy-unreadable", "policy", _describe_unreadable_policies(node)),

@@ -77,6 +77,7 @@ from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
+from aeorsync.wire.attention import ABSENCE_CHOICES
 from aeorsync.wire.members import Return
 
 RELIABLE_PEER_WAIT_S: Final = 60.0
@@ -445,7 +446,7 @@ def _delete_unchanged_entries(items: Sequence[tuple[bytes, tuple[Dot, ...]]], dr
     return count
 
 
-def describe_pending(pending_state: Return) -> str:
+def describe_pending(pending_state: Return, max_paths: int = 3) -> str:
     """Return the message that explains the pending decision and how to make it."""
     day = utc_datetime(pending_state.since).date()
     away = f"this node was away since {day}, longer than deletions are remembered"
@@ -461,12 +462,11 @@ def describe_pending(pending_state: Return) -> str:
             f"{away}, so it does not sync until another node reports what was deleted since; "
             f"{hint}"
         )
-    paths = join_first(pending_state.examples, 3, pending_state.files)
+    paths = join_first(pending_state.examples, max_paths, pending_state.files)
     count = format_count(pending_state.files, "file")
     return (
         f"{away}, and has {count} that the others deleted ({paths}). "
-        "Syncing is paused until you decide: aeorsync peers decide delete (delete them here, too) "
-        "or aeorsync peers decide keep (bring them back on all nodes)"
+        f"Syncing is paused until you decide: {ABSENCE_CHOICES}"
     )
 
 
