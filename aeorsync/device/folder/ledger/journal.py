@@ -487,7 +487,7 @@ class Journal:
     """Whether a mount has stored the server's whole tree (`folder.on_demand`)."""
 
     lending_request = NamedRecord("lending", TEXT_CODEC)
-    """The ID of the request for which the last sweep was begun (`lending.unlent`)."""
+    """The ID of the request for which the last sweep was begun (`ledger.unlent`)."""
     lending_cursor = NamedRecord("lending-cursor", json_codec(tuple[int, str]))
     """The directory ID and name of the last file that an unfinished sweep has listed."""
     lent_to = NamedRecord("lent-to", TEXT_CODEC)

@@ -4,7 +4,7 @@ when                                what is lent
 ----                                ------------
 before an upload                    the chunks that the node lacks, which are then not sent
 during and after a download         what was written, so that the node can free its copy
-after a pass                        the rest of the ledger's list (`unlent`). A watching client
+after a pass                        the rest of the list in `ledger.unlent`. A watching client
                                     does that in the background
 
 failure                             an upload                 the rest
@@ -25,6 +25,7 @@ import msgspec
 from aeorsync.core.batches import split_into_batches
 from aeorsync.device.folder.disk.root import SafeRoot
 from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.ledger.unlent import UnlentContent, UnlentContents
 from aeorsync.device.folder.lending.pieces import (
     Piece,
     send_pieces,
@@ -32,7 +33,6 @@ from aeorsync.device.folder.lending.pieces import (
     split_into_requests,
 )
 from aeorsync.device.folder.lending.space import Reclaiming, find_low_space, fits_by_now
-from aeorsync.device.folder.lending.unlent import UnlentContent, UnlentContents
 from aeorsync.device.folder.model.events import Noted, Phase, Progress, Report
 from aeorsync.device.folder.model.local import ChunkRange, chunk_ranges
 from aeorsync.device.folder.model.remote import Server

@@ -19,13 +19,13 @@ from aeorsync.device.folder.disk import identity
 from aeorsync.device.folder.disk.root import SafeRoot
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.ledger.registry import FolderRecord
+from aeorsync.device.folder.ledger.unlent import IS_LENDABLE, MAX_TWINS
 from aeorsync.device.folder.lending.pieces import (
     Piece,
     send_pieces,
     split_into_pieces,
     split_into_requests,
 )
-from aeorsync.device.folder.lending.unlent import IS_LENDABLE, MAX_TWINS
 from aeorsync.device.folder.model import local
 from aeorsync.device.folder.model.local import CHUNK_REFERENCE, ChunkRange, chunk_ranges
 from aeorsync.device.folder.model.remote import Server

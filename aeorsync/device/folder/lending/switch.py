@@ -2,14 +2,14 @@
 
 The switch is the file ``lending`` in the folder's record, so it can be set before there is a
 ledger, and survives the loss of one. It holds a random *request ID*. A client that finds an ID
-other than the one in its ledger lends the whole folder (`unlent`).
+other than the one in its ledger lends the whole folder (`ledger.unlent`).
 """
 
 from typing import Final
 
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.ledger.registry import FolderRecord
-from aeorsync.device.folder.lending.unlent import UnlentContents
+from aeorsync.device.folder.ledger.unlent import UnlentContents
 from aeorsync.runtime import durable, randomness
 from aeorsync.system import files
 

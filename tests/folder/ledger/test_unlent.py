@@ -4,7 +4,7 @@ import pytest
 
 from aeorsync.core.versions import Kind
 from aeorsync.device.folder.ledger.ledger import Ledger
-from aeorsync.device.folder.lending.unlent import UnlentContents
+from aeorsync.device.folder.ledger.unlent import UnlentContents
 from aeorsync.device.folder.model.local import Fingerprint, SyncedState
 
 

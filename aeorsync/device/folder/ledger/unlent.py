@@ -71,7 +71,7 @@ class UnlentContents:
         self._ledger = ledger
 
     def follow_request(self, request_id: str) -> None:
-        """Begin a sweep, unless one was begun for this request (`switch`)."""
+        """Begin a sweep, unless one was begun for this request (`lending.switch`)."""
         ledger = self._ledger
         if ledger.journal.lending_request != request_id:
             with ledger.transaction():
