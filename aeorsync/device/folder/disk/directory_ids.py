@@ -19,7 +19,6 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Kind
 from aeorsync.device.folder.disk.root import SafeRoot
 from aeorsync.device.folder.ledger.ledger import Ledger
-from aeorsync.device.folder.model import local
 from aeorsync.device.folder.model.local import SyncedState
 from aeorsync.system import files
 
@@ -62,9 +61,8 @@ def with_prefix(directory_id: int, prefix: int) -> int:
 def find_by_ids(root: SafeRoot, ledger: Ledger, ids: Iterable[int]) -> set[str]:
     """Return the synced directories with any of these IDs, whatever their prefixes are."""
     prefix = read_prefix(root)
-    text = "SELECT path, name FROM entries JOIN folders ON id = folder WHERE kind = ? AND mtime"
     wanted = (with_prefix(directory_id, prefix) for directory_id in ids if directory_id != UNKNOWN)
-    return {local.join(*row) for row in ledger.select_among(text, wanted, int(Kind.DIRECTORY))}
+    return ledger.find_by_directory_ids(wanted)
 
 
 def add_directory_ids(
@@ -93,13 +91,8 @@ def store_ids(ledger: Ledger, ids: Mapping[str, int]) -> None:
 
 def store_missing_ids(root: SafeRoot, ledger: Ledger) -> None:
     """Store the ids that an older ledger lacks, or that a restore made useless."""
-    prefix = read_prefix(root)
-    rows = ledger.select(
-        "SELECT path, name FROM entries JOIN folders ON id = folder"
-        " WHERE kind = ? AND mtime >> ? != ?",
-        (int(Kind.DIRECTORY), _DIRECTORY_ID_BITS, prefix),
-    )
-    if ids := read_ids(root, (local.join(folder, name) for folder, name in rows)):
+    paths = ledger.find_without_id_prefix(read_prefix(root), _DIRECTORY_ID_BITS)
+    if ids := read_ids(root, paths):
         store_ids(ledger, ids)
 
 

@@ -14,6 +14,7 @@ a crash leaves the state from before or after it, and a pass can be repeated.
                                                        `remove_partial_download`
     recent_*     file added or deleted in the last day `recent`
     items, moves identity of a path; recent move       `items`
+    unlent       content that has yet to be lent       `unlent`
     notes        named value: cursor, folder ID, ...   `journal`
 
 The column ``listing_digest`` speeds up scans. It is the digest of a directory's listing at a time
@@ -63,6 +64,7 @@ _ENTRIES_WITH_PERMISSIONS: Final = (
     "entries.*, shared, local FROM entries LEFT JOIN permissions USING (folder, name)"
 )
 _ADD_PERMISSIONS: Final = "INSERT OR REPLACE INTO permissions VALUES (?,?,?,?)"
+_SELECT_PATHS: Final = "SELECT path, name FROM entries JOIN folders ON id = folder"
 _SELECT_COPIES: Final = "SELECT folders.path, copies.* FROM copies JOIN folders ON id = folder"
 _KINDS: Final = {int(kind): kind for kind in Kind}
 type FingerprintRow = tuple[str, int, int, int, int, int, int, int]
@@ -240,8 +242,8 @@ class Ledger(LedgerFile):
         """Return the synced paths with any of these inode numbers. This reads all rows."""
         wanted = set(inodes)
         if len(wanted) <= MAX_PARAMETERS:
-            text = "SELECT path, name FROM entries JOIN folders ON id = folder WHERE inode"
-            return {local.join(*row) for row in self.select_among(text, wanted)}
+            rows = self.select_among(f"{_SELECT_PATHS} WHERE inode", wanted)
+            return {local.join(*row) for row in rows}
         # Each batch of numbers would read all rows again, so many numbers are compared here.
         text = "SELECT name, inode FROM entries WHERE folder = ?"
         return {
@@ -253,8 +255,46 @@ class Ledger(LedgerFile):
 
     def find_symlinks(self) -> list[str]:
         """Return the synced symlinks, sorted. This reads all rows."""
-        text = "SELECT path, name FROM entries JOIN folders ON id = folder WHERE kind = ?"
-        return sorted(local.join(*row) for row in self.select(text, (int(Kind.SYMLINK),)))
+        return sorted(self._select_paths("kind = ?", int(Kind.SYMLINK)))
+
+    def find_shallow_directories(self, limit: int) -> list[str]:
+        """Return some synced directories, shortest parent path first. This reads all rows."""
+        condition = "kind = ? ORDER BY length(path) LIMIT ?"
+        return self._select_paths(condition, int(Kind.DIRECTORY), limit)
+
+    def find_by_directory_ids(self, ids: Iterable[int]) -> set[str]:
+        """Return the synced directories with any of these IDs (`disk.directory_ids`)."""
+        text = f"{_SELECT_PATHS} WHERE kind = ? AND mtime"
+        return {local.join(*row) for row in self.select_among(text, ids, int(Kind.DIRECTORY))}
+
+    def find_without_id_prefix(self, prefix: int, lower_bits: int) -> list[str]:
+        """Return the synced directories whose IDs have another prefix above the lower bits."""
+        condition = "kind = ? AND mtime >> ? != ?"
+        return self._select_paths(condition, int(Kind.DIRECTORY), lower_bits, prefix)
+
+    def sample_files(self, min_size: int, certain_size: int) -> list[str]:
+        """Return a random choice of the files of at least ``min_size``. This reads all rows.
+
+        It has all files of ``certain_size``, and smaller ones in proportion to their size.
+        """
+        text = (
+            "SELECT (SELECT path FROM folders WHERE id = folder), name FROM entries"
+            " WHERE kind = 2 AND size >= ? AND abs(random() % ?) < size"
+        )
+        return [local.join(*row) for row in self.select(text, (min_size, certain_size))]
+
+    def _select_paths(self, condition: str, *values: object) -> list[str]:
+        rows = self.select(f"{_SELECT_PATHS} WHERE {condition}", values)
+        return [local.join(*row) for row in rows]
+
+    def sum_file_sizes(self, min_size: int, piece_size: int) -> tuple[float, float, float]:
+        """Return the bytes of all files, and the bytes and pieces of those of ``min_size``."""
+        text = (
+            "SELECT total(size), total(size * (size >= ?1)),"
+            " total((size >= ?1) * ((size - 1) / ?2 + 1)) FROM entries WHERE kind = 2"
+        )
+        all_bytes, large_bytes, pieces = self.select(text, (min_size, piece_size))[0]
+        return all_bytes, large_bytes, pieces
 
     def count_files(self) -> int:
         """Return the number of synced files and symlinks. This reads all rows."""

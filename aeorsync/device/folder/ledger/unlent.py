@@ -24,7 +24,7 @@ from aeorsync.wire.clones import MIN_PIECE_BYTES
 
 MAX_TWINS: Final = 4
 """How many of the files with one content are considered."""
-IS_LENDABLE: Final = f"kind = 2 AND size >= {MIN_PIECE_BYTES}"
+_IS_LENDABLE: Final = f"kind = 2 AND size >= {MIN_PIECE_BYTES}"
 """The condition for the rows of ``entries`` that can share blocks."""
 _ADD: Final = "INSERT OR REPLACE INTO unlent (content, size)"
 _SCHEMA: Final = (
@@ -35,7 +35,7 @@ _SCHEMA: Final = (
     )""",
     f"""CREATE TRIGGER unlent_replaced BEFORE INSERT ON entries BEGIN
         {_ADD} SELECT content, size FROM entries
-        WHERE folder = NEW.folder AND name = NEW.name AND {IS_LENDABLE};
+        WHERE folder = NEW.folder AND name = NEW.name AND {_IS_LENDABLE};
     END""",  # noqa: S608 - nothing in it comes from outside
     f"""CREATE TRIGGER unlent_recorded AFTER INSERT ON entries
     WHEN NEW.kind = 2 AND NEW.size >= {MIN_PIECE_BYTES} BEGIN
@@ -51,7 +51,7 @@ _SCHEMA: Final = (
         {_ADD} VALUES (OLD.content, OLD.size);
     END""",
 )
-_AFTER_CURSOR: Final = f"FROM entries WHERE (folder, name) > (?,?) AND {IS_LENDABLE}"
+_AFTER_CURSOR: Final = f"FROM entries WHERE (folder, name) > (?,?) AND {_IS_LENDABLE}"
 _SWEEP_START: Final = (0, "")
 _SWEEP_STEP_FILES: Final = 1000
 

@@ -19,14 +19,13 @@ from aeorsync.device.folder.disk import identity
 from aeorsync.device.folder.disk.root import SafeRoot
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.ledger.registry import FolderRecord
-from aeorsync.device.folder.ledger.unlent import IS_LENDABLE, MAX_TWINS
+from aeorsync.device.folder.ledger.unlent import MAX_TWINS
 from aeorsync.device.folder.lending.pieces import (
     Piece,
     send_pieces,
     split_into_pieces,
     split_into_requests,
 )
-from aeorsync.device.folder.model import local
 from aeorsync.device.folder.model.local import CHUNK_REFERENCE, ChunkRange, chunk_ranges
 from aeorsync.device.folder.model.remote import Server
 from aeorsync.runtime import blocking, randomness
@@ -35,16 +34,6 @@ from aeorsync.wire.clones import MIN_PIECE_BYTES, PieceState
 MAX_CHECKED_PIECES: Final = 256
 _PIECE_BYTES: Final = 4 << 20
 _CHUNK_SIZE: Final = struct.Struct(">32xI")
-_SELECT_TOTALS: Final = (
-    f"SELECT total(size), total(size * (size >= {MIN_PIECE_BYTES})),"  # noqa: S608
-    f" total((size >= {MIN_PIECE_BYTES}) * ((size - 1) / {_PIECE_BYTES} + 1))"
-    " FROM entries WHERE kind = 2"
-)
-_SELECT_SAMPLE: Final = (
-    "SELECT (SELECT path FROM folders WHERE id = folder), name FROM entries"  # noqa: S608
-    f" WHERE {IS_LENDABLE} AND abs(random() % ?) < size"
-)
-"""Selects the files of at least the given size, and smaller ones in proportion to their size."""
 
 
 class Sharing(msgspec.Struct, frozen=True):
@@ -92,7 +81,9 @@ async def measure(client: Server, local_folder: Path, record: FolderRecord) -> S
         return Sharing()
     with ExitStack() as stack:
         ledger, root = await blocking.run_shielded(_open, local_folder, record, stack)
-        total, lendable, pieces = (await blocking.run(ledger.select, _SELECT_TOTALS))[0]
+        total, lendable, pieces = await blocking.run(
+            ledger.sum_file_sizes, MIN_PIECE_BYTES, _PIECE_BYTES
+        )
         is_exact = pieces <= MAX_CHECKED_PIECES
         stride = 1 if is_exact else math.ceil(lendable / MAX_CHECKED_PIECES)
         checks = await blocking.run(list, _choose_checks(ledger, stride))
@@ -118,8 +109,7 @@ def _open(folder: Path, record: FolderRecord, stack: ExitStack) -> tuple[Ledger,
 
 def _choose_checks(ledger: Ledger, stride: int) -> Iterator[_Check]:
     """Yield a check for about every ``stride`` bytes, or with 1 for everything. Blocking."""
-    for directory, name in ledger.select(_SELECT_SAMPLE, (stride,)):
-        path = local.join(directory, name)
+    for path in ledger.sample_files(MIN_PIECE_BYTES, stride):
         synced = ledger.synced_state(path)
         if synced is None or not synced.chunks:
             continue

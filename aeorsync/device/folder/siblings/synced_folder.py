@@ -13,7 +13,6 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from aeorsync.core.versions import Kind
 from aeorsync.device.folder.disk import directory_ids, names
 from aeorsync.device.folder.disk.root import SafeRoot
 from aeorsync.device.folder.ledger.ledger import Ledger
@@ -227,12 +226,7 @@ class SyncedFolder(msgspec.Struct, frozen=True):
 
     def _directories(self) -> list[str]:
         """Return the top and a limited number of the synced directories, shortest parent first."""
-        query = (
-            "SELECT path, name FROM entries JOIN folders ON id = folder WHERE kind = ?"
-            " ORDER BY length(path) LIMIT ?"
-        )
-        rows = self.ledger.select(query, (int(Kind.DIRECTORY), _MAX_EXAMINED_DIRECTORIES))
-        return [WHOLE_FOLDER, *(local.join(parent, name) for parent, name in rows)]
+        return [WHOLE_FOLDER, *self.ledger.find_shallow_directories(_MAX_EXAMINED_DIRECTORIES)]
 
     def _read_ages(self, directories: Iterable[str]) -> Iterator[_DirectoryAge]:
         """Yield the ages of those directories that exist."""
