@@ -1,4 +1,14 @@
-"""Finds entries in a synced folder, on its disk and in its ledger. Blocking.
+"""Finds moved entries in a synced folder, on its disk and in its ledger. Blocking.
+
+A move leaves an entry's `DiskId` unchanged, so each search returns paths by that ID:
+
+    search           returns                                     which may be
+    ------           -------                                     ------------
+    `find_vanished`  synced entries that are gone from the disk  old paths
+    `search_disk`    entries on the disk that are not synced     new paths
+    `find_synced`    the ledger's entries with some IDs          old paths, or new ones once synced
+
+`find_moved` then pairs the old paths of one folder with the new paths of another.
 
 Nothing here writes or takes a lock, so it also serves for a folder that another process is syncing
 (`finding`). Every search has a limit.
@@ -57,15 +67,28 @@ class DiskId(NamedTuple):
         return cls(is_directory=True, number=directory_ids.with_prefix(directory_id, 0))
 
 
-class _DirectoryAge(NamedTuple):
-    """A directory and its ctime. The most recently changed one sorts first."""
+class _DirectoryQueue:
+    """The directories to list, the most recently changed first.
 
-    negated_ctime_ns: int
-    path: str
+    A move changes the directories that it leaves and enters. Iteration ends at
+    `_MAX_LISTED_DIRECTORIES`, and includes the directories that are added meanwhile.
+    """
 
-    @property
-    def ctime_ns(self) -> int:
-        return -self.negated_ctime_ns
+    def __init__(self, root: SafeRoot, directories: Iterable[str]) -> None:
+        self._root = root
+        self._heap: list[tuple[int, str]] = []
+        self.add(directories)
+
+    def add(self, directories: Iterable[str]) -> None:
+        for path, ctime_ns in _read_change_times(self._root, directories):
+            heapq.heappush(self._heap, (-ctime_ns, path))  # the heap yields the smallest first
+
+    def __iter__(self) -> Iterator[str]:
+        for _ in range(_MAX_LISTED_DIRECTORIES):
+            if not self._heap:
+                return
+            _, path = heapq.heappop(self._heap)
+            yield path
 
 
 class SyncedFolder(msgspec.Struct, frozen=True):
@@ -109,10 +132,8 @@ class SyncedFolder(msgspec.Struct, frozen=True):
     def read_ids(self, entries: dict[str, Fingerprint]) -> dict[DiskId, str]:
         """Return the paths of some entries on the disk, by their IDs."""
         directories = [path for path, entry in entries.items() if entry.is_folder]
-        paths = {
-            DiskId.of_directory(directory_id): path
-            for path, directory_id in directory_ids.read_ids(self.root, directories).items()
-        }
+        ids_by_path = directory_ids.read_ids(self.root, directories)
+        paths = {DiskId.of_directory(number): path for path, number in ids_by_path.items()}
         for path, entry in entries.items():
             if entry.inode > 0:
                 paths[DiskId(is_directory=False, number=entry.inode)] = path
@@ -122,7 +143,8 @@ class SyncedFolder(msgspec.Struct, frozen=True):
         """Whether the disk has the entry with this ID at a path."""
         with suppress(AeorError, OSError):
             entry = self.root.fingerprint(path)
-            return entry is not None and disk_id in self.read_ids({path: entry})
+            if entry is not None:
+                return disk_id in self.read_ids({path: entry})
         return False
 
     def match_file(self, path: str, old: FileAtPath) -> Match | None:
@@ -138,12 +160,14 @@ class SyncedFolder(msgspec.Struct, frozen=True):
         The entry is related if it is a save, of which the moved file is the backup.
         """
         successor = self.root.fingerprint(path)
-        entry = target.root.fingerprint(new_path)
-        if successor is None or entry is None:
+        moved_file = target.root.fingerprint(new_path)
+        if successor is None or moved_file is None:
             return False
         # Absolute, so that it differs from the old path even if both folders use the same name.
-        moved = target.scope.absolute(new_path), entry
-        return not is_backup(self.root, moved=moved, successor=(path, successor))
+        moved_path = target.scope.absolute(new_path)
+        return not is_backup(
+            self.root, moved=(moved_path, moved_file), successor=(path, successor)
+        )
 
     def syncs_path_of(self, other: SyncedFolder, path: str, *, is_directory: bool) -> bool:
         """Whether a path in another folder is also synced by this one."""
@@ -156,18 +180,18 @@ class SyncedFolder(msgspec.Struct, frozen=True):
 
     def read_change_time(self, path: str) -> int:
         """Return the ctime of the nearest directory above a path, which a move back changes."""
-        parents = self._read_ages(local.ancestors_and_root(path))
-        return next((parent.ctime_ns for parent in parents), 0)
+        for _, ctime_ns in _read_change_times(self.root, local.ancestors_and_root(path)):
+            return ctime_ns
+        return 0
 
     # Searches
 
     def find_synced(self, ids: Collection[DiskId]) -> dict[DiskId, str]:
         """Return the synced paths that the ledger has for some IDs."""
-        paths = self.ledger.find_by_inodes(
-            disk_id.number for disk_id in ids if not disk_id.is_directory
-        )
-        numbers = [disk_id.number for disk_id in ids if disk_id.is_directory]
-        paths |= directory_ids.find_by_ids(self.root, self.ledger, numbers)
+        inodes = [disk_id.number for disk_id in ids if not disk_id.is_directory]
+        directory_numbers = [disk_id.number for disk_id in ids if disk_id.is_directory]
+        paths = self.ledger.find_by_inodes(inodes)
+        paths |= directory_ids.find_by_ids(self.root, self.ledger, directory_numbers)
         states = self.ledger.synced_states(paths)
         return {DiskId.of_synced(synced): path for path, synced in states.items()}
 
@@ -175,19 +199,23 @@ class SyncedFolder(msgspec.Struct, frozen=True):
         self, old_paths: dict[DiskId, str], target: SyncedFolder, new_paths: dict[DiskId, str]
     ) -> dict[str, str]:
         """Return the new paths of synced entries, without files that only reuse an inode."""
-        candidates = {old_paths[key]: new_paths[key] for key in old_paths.keys() & new_paths}
+        common_ids = old_paths.keys() & new_paths
+        candidates = {old_paths[disk_id]: new_paths[disk_id] for disk_id in common_ids}
         moved = {}
         for old_path, synced in self.ledger.synced_states(candidates).items():
             new_path = candidates[old_path]
-            if synced.is_folder or target.match_file(new_path, (old_path, synced.fingerprint)):
+            old_file = old_path, synced.fingerprint
+            if synced.is_folder or target.match_file(new_path, old_file):
                 moved[old_path] = new_path
         return moved
 
     def find_vanished(self) -> dict[DiskId, str]:
         """Return the synced items that are missing from the most recently changed directories."""
-        latest = heapq.nsmallest(_MAX_LISTED_DIRECTORIES, self._read_ages(self._directories()))
-        vanished = (entry for directory in latest for entry in self._list_vanished(directory.path))
-        return {DiskId.of_synced(synced): path for path, synced in vanished}
+        return {
+            DiskId.of_synced(synced): path
+            for directory in _DirectoryQueue(self.root, self._synced_directories())
+            for path, synced in self._list_vanished(directory)
+        }
 
     def search_disk(
         self, ids: Collection[DiskId], directories: Collection[str] = ()
@@ -197,43 +225,32 @@ class SyncedFolder(msgspec.Struct, frozen=True):
         Return all entries that were listed: the unsynced ones, whose paths may be invalid, and a
         limited number of files at synced paths, which a moved file may have replaced.
 
-        The search begins in ``directories``, or else in all synced ones. A move changes the
-        directory that it goes into, so the most recently changed ones are listed first.
+        The search begins in ``directories``, or else in all synced ones.
         """
-        # A sorted list is a heap.
-        waiting = sorted(self._read_ages(directories or self._directories()))
+        queue = _DirectoryQueue(self.root, directories or self._synced_directories())
         paths: dict[DiskId, str] = {}
-        missing = set(ids)
-        examined = examined_synced = 0
-        for _ in range(_MAX_LISTED_DIRECTORIES):
-            if not waiting or not missing or examined > _MAX_UNTRACKED_ENTRIES:
+        missing_ids = set(ids)
+        untracked_count = synced_count = 0
+        for directory in queue:
+            if not missing_ids or untracked_count > _MAX_UNTRACKED_ENTRIES:
                 break
-            directory = heapq.heappop(waiting).path
             try:
-                entries = self.list_untracked(directory)
-                synced = self._list_synced_files(directory, _MAX_SYNCED_FILES - examined_synced)
+                untracked = self.list_untracked(directory)
+                synced_files = self._list_synced_files(directory, _MAX_SYNCED_FILES - synced_count)
             except AeorError, OSError:
                 continue
-            examined += len(entries)
-            examined_synced += len(synced)
-            listed = self.read_ids(synced | entries)
+            untracked_count += len(untracked)
+            synced_count += len(synced_files)
+            listed = self.read_ids(synced_files | untracked)
             paths |= listed
-            missing.difference_update(listed)
-            subdirectories = [path for path, entry in entries.items() if entry.is_folder]
-            for age in self._read_ages(subdirectories):
-                heapq.heappush(waiting, age)
+            missing_ids.difference_update(listed)
+            new_directories = [path for path, entry in untracked.items() if entry.is_folder]
+            queue.add(new_directories)
         return paths
 
-    def _directories(self) -> list[str]:
+    def _synced_directories(self) -> list[str]:
         """Return the top and a limited number of the synced directories, shortest parent first."""
         return [WHOLE_FOLDER, *self.ledger.find_shallow_directories(_MAX_EXAMINED_DIRECTORIES)]
-
-    def _read_ages(self, directories: Iterable[str]) -> Iterator[_DirectoryAge]:
-        """Yield the ages of those directories that exist."""
-        with self.root.open_directory() as top:
-            for path in directories:
-                with suppress(OSError):
-                    yield _DirectoryAge(-files.stat(path or ".", top.handle).st_ctime_ns, path)
 
     # What is in one directory
 
@@ -254,16 +271,17 @@ class SyncedFolder(msgspec.Struct, frozen=True):
 
     def list_new_files(self, directory: str) -> set[str]:
         """Return the files of a directory that are new, or have replaced synced ones."""
-        entries = self.list_untracked(directory)
-        tracked = self._list_synced_files(directory, _MAX_SYNCED_FILES)
-        for path, synced in self.ledger.synced_states(tracked).items():
-            before = synced.fingerprint
-            if (
-                tracked[path] != before
-                and self.match_file(path, (path, before)) is not Match.CERTAIN
-            ):
-                entries[path] = tracked[path]
-        return {path for path, entry in entries.items() if entry.is_file}
+        untracked = self.list_untracked(directory)
+        new_files = {path for path, entry in untracked.items() if entry.is_file}
+        at_synced_paths = self._list_synced_files(directory, _MAX_SYNCED_FILES)
+        for path, synced in self.ledger.synced_states(at_synced_paths).items():
+            entry = at_synced_paths[path]
+            if entry == synced.fingerprint:
+                continue
+            is_same_file = self.match_file(path, (path, synced.fingerprint)) is Match.CERTAIN
+            if entry.is_file and not is_same_file:
+                new_files.add(path)
+        return new_files
 
     def _list_vanished(self, directory: str) -> Iterator[tuple[str, SyncedState]]:
         """Yield the synced entries that are missing from a directory, with their contents."""
@@ -274,18 +292,21 @@ class SyncedFolder(msgspec.Struct, frozen=True):
             for name in unlisted:
                 path = local.join(directory, name)
                 synced = self.ledger.synced_state(path)
-                # The disk may list a name in another spelling.
-                if synced is not None and not self.root.exists(path):
-                    yield path, synced
-                    if synced.is_folder:
-                        yield from self.ledger.synced_below(path)
+                if synced is None:
+                    continue  # a conflict copy
+                if self.root.exists(path):
+                    continue  # the disk lists the name in another spelling
+                yield path, synced
+                if synced.is_folder:
+                    yield from self.ledger.synced_below(path)
 
     def _list_synced_files(self, directory: str, limit: int) -> dict[str, Fingerprint]:
         """Return the files that are now at the synced paths of a directory, up to a limit."""
         entries: dict[str, Fingerprint] = {}
         if limit <= 0:
             return entries
-        paths = (local.join(directory, name) for name in self._tracked_names(directory)[:limit])
+        first_names = self._tracked_names(directory)[:limit]
+        paths = [local.join(directory, name) for name in first_names]
         with self.root.open_directory(directory) as opened:
             for path in self.ledger.synced_states(paths):
                 entry = opened.fingerprint(local.name(path))
@@ -296,3 +317,11 @@ class SyncedFolder(msgspec.Struct, frozen=True):
     def _tracked_names(self, directory: str) -> list[str]:
         """Return the names that the ledger has in a directory, whose path need not be UTF-8."""
         return self.ledger.entry_names(directory) if names.is_utf8(directory) else []
+
+
+def _read_change_times(root: SafeRoot, directories: Iterable[str]) -> Iterator[tuple[str, int]]:
+    """Yield those directories that exist, each with its ctime."""
+    with root.open_directory() as top:
+        for path in directories:
+            with suppress(OSError):
+                yield path, files.stat(path or ".", top.handle).st_ctime_ns
