@@ -14,7 +14,7 @@ from aeorsync.device.folder.model import events
 ROOT = Path(__file__).parents[2]
 PAGE = "".join(
     (ROOT / "docs" / page).read_text()
-    for page in ("guide/folders.md", "reference/synced-folders.md")
+    for page in ("guide/folders.md", "reference/synced-folders.md", "reference/sync-json.md")
 )
 SYNC = (ROOT / "aeorsync/cli/sync/command.py").read_text()
 
