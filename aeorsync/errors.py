@@ -291,6 +291,10 @@ class UnexpectedResponseError(UnavailableError):
     is_transient = False
 
 
+class TooOldError(UnexpectedResponseError):
+    """A node runs a version that is no longer supported. Nothing was changed."""
+
+
 class HttpsExpectedError(UnavailableError):
     """A server closed an ``http://`` connection in a way that suggests it expects HTTPS."""
 

@@ -177,6 +177,7 @@ def connect(
     )
     if limit is not None and isinstance(connection, LimitedConnection):
         connection.limit = limit
+    connection.require_supported_node()
     return connection
 
 

@@ -49,6 +49,7 @@ async def request_json(  # noqa: PLR0913  # the parts of a request
     connection = Connection(
         url, None if bearer is None else lambda: bearer, trust=trust, roaming=roaming
     )
+    connection.require_supported_node()
     payload = b"" if body is None else msgspec.json.encode(body)
     fields = {**request_id_header(), **({ACK_REPORT: "1"} if limits_access else {})}
     report: dict[str, Any] = {}
@@ -71,7 +72,7 @@ async def request_json(  # noqa: PLR0913  # the parts of a request
 
 
 def read_unconfirmed(headers: Mapping[str, str]) -> dict[str, Any]:
-    """Return a response's `Unconfirmed` as the field ``unconfirmed``. Older nodes send none."""
+    """Return a response's `Unconfirmed` as the field ``unconfirmed``. Most have none."""
     with suppress(*DECODE_ERRORS):
         report = msgspec.json.decode(headers.get(UNCONFIRMED, ""), type=Unconfirmed)
         return {"unconfirmed": msgspec.to_builtins(report)}

@@ -65,15 +65,13 @@ async def redeem_invitation(
         guest = replace(guest, device_keys=())
     trust = trust_any_certificate() if ca_file is None else load_client_trust(ca_file)
     connection = Connection(address, trust=trust)
+    connection.require_supported_node()
     try:
         try:
             return await _redeem(connection, code, guest)
         except StaleError:  # many other exchanges started meanwhile
             return await _redeem(connection, code, guest)
     except (UnauthorizedError, NotFoundError) as error:
-        if is_unsupported_by_node(error):
-            text = f"{address} runs an older version, which does not support invitation codes"
-            raise UnauthorizedError(text) from error
         tries = error.details.get("tries_left")
         raise UnauthorizedError(
             _rejection_message(address, guest, tries if isinstance(tries, int) else 0)

@@ -43,6 +43,8 @@ PIN_HEADER = "X-AeorSync-Pin"
 """In a request, the id of the only node that may handle it, or `ANY_NODE`. The response to such a
 request has the id of the node that sent it."""
 ANY_NODE = "any"
+PROTOCOL_HEADER = "X-AeorSync-Protocol"
+"""The number of `wire.protocol`. A response has it only if the request had it."""
 CERTIFICATE_HEADER = "X-AeorSync-Certificate"
 """Serial of the calling node's certificate, hex; not sent by a node that has none of its own."""
 COMPARE_ONLY_HEADER = "X-AeorSync-Look"

@@ -157,7 +157,8 @@ from aeorsync.node.storage.commit.intent import Intent
 from aeorsync.node.storage.content.files import LostChunkError
 from aeorsync.runtime import long_body, randomness
 from aeorsync.runtime.log import get_logger
-from aeorsync.wire.headers import ANY_NODE, PIN_HEADER
+from aeorsync.wire.headers import ANY_NODE, PIN_HEADER, PROTOCOL_HEADER
+from aeorsync.wire.protocol import PROTOCOL
 
 API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
     endpoint
@@ -211,6 +212,7 @@ _PEERS_QUOTA_ACCOUNT = b"peers"
 _SAME_ORIGIN_POLICY = (b"cross-origin-resource-policy", b"same-origin")
 """Prevents pages of other origins from loading responses that a cookie authenticated."""
 _PIN_HEADER_NAME = PIN_HEADER.lower().encode()
+_PROTOCOL_HEADER_NAME = PROTOCOL_HEADER.lower().encode()
 _CACHE_CONTROL = b"cache-control"
 _NO_STORE = (_CACHE_CONTROL, b"no-store")
 _PRIVATE_NO_CACHE = (_CACHE_CONTROL, b"private, no-cache")
@@ -446,8 +448,11 @@ class _ResponseSender:
         self.is_started = False
         self.request_id: bytes = scope["request_id"]
         self._extra_headers = [(b"x-request-id", self.request_id), *cors.response_headers(scope)]
-        if node is not None and header_values(scope, _PIN_HEADER_NAME):
+        request_headers = dict(scope["headers"])
+        if node is not None and _PIN_HEADER_NAME in request_headers:
             self._extra_headers.append((_PIN_HEADER_NAME, b"%d" % node.member.node_id))
+        if _PROTOCOL_HEADER_NAME in request_headers:
+            self._extra_headers.append((_PROTOCOL_HEADER_NAME, b"%d" % PROTOCOL))
         self._is_url_secret = query_token(scope["query_string"]) is not None
         if self._is_url_secret:
             self._extra_headers.append((b"referrer-policy", b"no-referrer"))

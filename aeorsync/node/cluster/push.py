@@ -63,6 +63,7 @@ from aeorsync.wire.framing import (
 )
 from aeorsync.wire.limits import GIB, KIB, MIB
 from aeorsync.wire.peers import SyncAcknowledgement
+from aeorsync.wire.protocol import PROTOCOL
 from aeorsync.wire.push import OfferedChunksReply, OfferHeader, OfferReply
 
 MAX_PAGE_CONTENT_BYTES: Final = GIB
@@ -179,6 +180,7 @@ class PushCycle:
             database=context.repository.database_id,
             root_hash=page.head.root.hex(),
             version=__version__,
+            protocol=PROTOCOL,
             receipt=self._receipt,
             sync_paths=connection.sync_paths,
             excludes=connection.effective_excludes,

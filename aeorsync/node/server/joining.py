@@ -51,6 +51,7 @@ from aeorsync.node.cluster.members.join import (
     UnconfirmedJoinError,
     as_startup_errors,
     dialer,
+    identify_supported_node,
     lockout_warning,
     obtain_token,
     redeem_code,
@@ -158,9 +159,15 @@ class Joiner:
         async with dial(address, lambda: token) as remote:
             is_alone = await self.member.roster.current_ids() <= {self.member.node_id}
             with as_startup_errors():
+                node_id = await identify_supported_node(remote)
                 may_invite = (is_host or not is_alone) and await _is_standalone(remote)
-            if may_invite:
-                return await self._invite_standalone_node(remote, request, is_host=is_host)
+            if may_invite and node_id is not None:
+                return await self._invite_standalone_node(
+                    remote, node_id, request, is_host=is_host
+                )
+            if may_invite and not is_alone:  # an AeorDB node
+                text = f"{address} cannot join while it is running; start it with --join"
+                raise BadRequestError(f"{text}; nothing was changed")
             merge = request.merge or (is_host and is_alone)
             join_settings = replace(self.settings, join=address, join_token=token, merge=merge)
             return await self._join_remote_cluster(join_settings, dial, remote, request)
@@ -209,7 +216,7 @@ class Joiner:
         return JoiningReply(address, granted.node_id, name, is_restarting=True, warning=warning)
 
     async def _invite_standalone_node(
-        self, remote: PeerClient, request: JoiningRequest, *, is_host: bool
+        self, remote: PeerClient, node_id: int, request: JoiningRequest, *, is_host: bool
     ) -> JoiningReply:
         """Ask the other node, which is standalone, to join this cluster.
 
@@ -228,7 +235,6 @@ class Joiner:
             start_time=terms.start_time,
             direction=terms.direction and reverse_direction(terms.direction),
         )
-        node_id = (await remote.probe_clock(0)).node_id
         terms = replace(terms, start_time=UNSET)
         async with self._provisional_peer_connection(address, terms, node_id):
             response = await remote.connection.call(

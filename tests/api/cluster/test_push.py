@@ -43,7 +43,7 @@ def node(call: NodeClient) -> NodeClient:
 
 
 def header(**fields: object) -> bytes:
-    told = OfferHeader(**{"node_id": SENDER, "database": 5, **fields})  # type: ignore[arg-type]
+    told = OfferHeader(**{"node_id": SENDER, "database": 5, "protocol": 1, **fields})  # type: ignore[arg-type]
     return encode(Frame.HEADER, pack(told))
 
 

@@ -189,7 +189,7 @@ class FakePeer(httpx.AsyncBaseTransport):
 
     def _clock(self, t0: int) -> httpx.Response:
         now = self.clock_ms()
-        reply = ClockReply(t0, now, now, self.node_id, self.repository.database_id, "test")
+        reply = ClockReply(t0, now, now, self.node_id, self.repository.database_id, "test", 1)
         return make_response(200, msgspec.json.encode(reply))
 
     def _diff(self, query: dict[str, object]) -> Frames:

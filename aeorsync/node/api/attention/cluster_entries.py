@@ -7,6 +7,7 @@ copies-missing       files have had too few copies for a minute, and none is on 
 copies-unknown       a member has not reported for a minute
 (another node's):ID  that node reports one of its own entries
 rejected-…:ID        files do not reach a node; `api.cluster.rejections` lists the causes
+node-too-old:ID      a peer runs a version that is no longer supported
 node-lost:ID         an offline, unpaused peer has not synced for a day
 old-key:ID           a member has not confirmed the new signing key
 policy-writers:HASH  every node that may write to the folder has left the cluster
@@ -56,6 +57,7 @@ async def list_for_administrator(node: Node) -> list[AttentionItem]:
         *await _missing_copies(node),
         *await _entries_of_peers(node),
         *await _rejections(node),
+        *_too_old_nodes(node),
         *await _lost_nodes(node),
         *_nodes_with_old_key(node),
         *await _unmet_policies(node),
@@ -129,6 +131,14 @@ async def _rejections(node: Node) -> list[AttentionItem]:
     return [
         AttentionItem(id=f"{one.cause}:{one.node_id}", kind="replication", text=one.text)
         for one in await list_rejections(node)
+    ]
+
+
+def _too_old_nodes(node: Node) -> list[AttentionItem]:
+    return [
+        AttentionItem(id=f"node-too-old:{one.record.peer_id}", kind="node", text=reason)
+        for one in node.member.connections.all.values()
+        if (reason := one.too_old_reason)
     ]
 
 

@@ -16,6 +16,7 @@ from aeorsync.errors import (
     ConflictError,
     LongOfflineError,
     NotFoundError,
+    TooOldError,
 )
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.request.credentials import caller_node_id, parse_id
@@ -102,7 +103,7 @@ def scope_of_caller(call: Call) -> PeerScope:
 
 
 async def require_may_sync(call: Call) -> None:
-    """Reject syncing until this node knows what others deleted while it was offline.
+    """Reject a peer that is too old, and all syncing while this node may have missed deletions.
 
     Requests from a node that only compares trees are still served.
     """
@@ -110,6 +111,9 @@ async def require_may_sync(call: Call) -> None:
         return
     member = call.node.member
     node_id = caller_node_id(call.request.scope) if call.caller.is_peer else None
+    connection = None if node_id is None else member.connections.by_node_id(node_id)
+    if connection is not None and connection.too_old_reason:
+        raise TooOldError(connection.too_old_reason)
     try:
         await member.absence.require_may_sync(for_node=node_id is not None)
     except LongOfflineError:

@@ -41,6 +41,7 @@ from aeorsync.wire.peers import (
     WakeReply,
     WakeRequest,
 )
+from aeorsync.wire.protocol import PROTOCOL
 
 _NODE_ID = re.compile(r"[0-9]{1,20}\Z")
 
@@ -158,6 +159,7 @@ async def compare_clocks(call: Call) -> Json[ClockReply]:
         node_id=node.member.node_id,
         database=node.repository.database_id,
         version=__version__,
+        protocol=PROTOCOL,
     )
     return json_response(reply)
 

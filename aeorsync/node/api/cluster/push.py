@@ -17,8 +17,10 @@ from aeorsync.node.api.web.endpoint import Call, Json, Routes, json_response, te
 from aeorsync.node.cluster.connections.peer_connection import PeerConnection
 from aeorsync.node.cluster.pull.cycle import summarize_rejections
 from aeorsync.node.cluster.push_receiver import read_offer
+from aeorsync.runtime import blocking
 from aeorsync.wire.framing import Decoder, Frame
 from aeorsync.wire.limits import MAX_FRAME
+from aeorsync.wire.protocol import is_supported, too_old_error
 from aeorsync.wire.push import OfferedChunksReply, OfferHeader, OfferReply
 from aeorsync.wire.sync import (
     FRAMES_TYPE,
@@ -44,6 +46,9 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
     offer = await read_offer(_read_frames(call, MAX_FRAME))
     node = call.node
     sender = offer.header.node_id
+    if not is_supported(offer.header.protocol, offer.header.version):
+        names = await blocking.run(node.member.node_names)
+        raise too_old_error(names.get(sender, f"node {sender}"), offer.header.version)
     policy = node.member.push_policy(sender)
     await node.member.connections.record_peer_filters(offer.header)
     reply = await node.member.overtaking_receiver.receive_offer(node.repository, offer, policy)

@@ -28,6 +28,7 @@ from aeorsync.errors import (
     ConflictError,
     CorruptError,
     HttpsExpectedError,
+    TooOldError,
     UnavailableError,
     UntrustedError,
 )
@@ -99,6 +100,7 @@ class PeerConnection:
         self.unanswered_attempts = 0  # those of the failures with no sign of the peer
         self.is_unreachable = False  # whether the last failure was such an attempt
         self.is_forced = False
+        self._too_old_reason: str | None = None
         self.may_be_https = False  # whether the peer seems to speak HTTPS at its ``http`` address
         self.changes_reported = asyncio.Event()
         # Set when the first pull of a session need not wait for its turn any longer.
@@ -278,6 +280,11 @@ class PeerConnection:
             self.apply_event(ConnectionEvent.CLOCK_OFF, reason)
         return self.is_active
 
+    @property
+    def too_old_reason(self) -> str | None:
+        """What to tell the user, if the last attempt to connect found that the peer is too old."""
+        return self._too_old_reason if self.status.state is ConnectionState.DISCONNECTED else None
+
     def handle_disconnect(self, error: AeorError, *, is_ours: bool = False) -> None:
         """Record that the connection is lost, and raise the error in all waiting callers.
 
@@ -285,13 +292,16 @@ class PeerConnection:
         """
         self.failures += 1
         has_connected = self.status.state is not ConnectionState.DISCONNECTED
-        is_refusal = isinstance(error, UntrustedError) or not isinstance(error, UnavailableError)
+        is_refusal = isinstance(error, UntrustedError | TooOldError) or not isinstance(
+            error, UnavailableError
+        )
         # A peer behind NAT can never be dialed, but syncs over its own connection.
         self.is_unreachable = not (has_connected or is_refusal or self._has_sent_request)
         self._has_sent_request = False
         if self.is_unreachable:
             self.unanswered_attempts += 1
         self.may_be_https = isinstance(error, HttpsExpectedError)
+        self._too_old_reason = error.message if isinstance(error, TooOldError) else None
         self.is_working.clear()
         self.may_skip_turn.clear()
         self.is_forced = False

@@ -1,6 +1,7 @@
 """Keeps a peer connection open, and runs each session with an aeorsync node until it breaks.
 
-    disconnected    identify the node; on failure, back off, search for its new address and retry
+    disconnected    identify the node and check its protocol; on failure, back off, search for its
+                    new address and retry
     honeymoon       compare the clocks until they agree; no data is transferred
     active          sync files until the clocks disagree or the connection breaks
 
@@ -92,6 +93,7 @@ from aeorsync.wire.peers import (
     SyncAcknowledgement,
     TreeState,
 )
+from aeorsync.wire.protocol import is_supported, too_old_error
 
 HONEYMOON_RETRY_S: Final = 5.0
 """Pause between two comparisons while the clocks do not agree."""
@@ -310,6 +312,11 @@ class NodeSession:
         if not (is_valid_id(reply.node_id) and is_valid_id(reply.database)):
             raise BadRequestError("the peer responded with an impossible node id or database")
         await self._connection.record_node_id(reply.node_id)
+        if not is_supported(reply.protocol, reply.version):
+            record, roster = self._connection.record, self._context.roster
+            names = {} if roster is None else await blocking.run(roster.facts.names)
+            name = record.label or names.get(reply.node_id, record.address)
+            raise too_old_error(name, reply.version)
         self._connection.presence.record_heartbeat(HEARTBEAT_AFTER_RESPONSE_S)
         self._database = reply.database
         self._connection.apply_event(ConnectionEvent.CONNECTED, "comparing clocks")

@@ -55,6 +55,7 @@ from aeorsync.runtime import blocking
 from aeorsync.wire.blobs import ConfigReply
 from aeorsync.wire.invitations import Invitee
 from aeorsync.wire.peers import JoinReply, JoinRequest
+from aeorsync.wire.protocol import is_supported, too_old_error
 
 EXIT_REFUSED: Final = 7
 """Exit code: the cluster refused."""
@@ -138,8 +139,8 @@ async def join(target: str, secret: str, joining: JoiningNode, dial: Dial = dial
         address = parse_address(target)
         token = await obtain_token(address, secret, dial)
         async with dial(address, lambda: token) as remote:
+            is_foreign = await identify_supported_node(remote) is None
             reply = await _request_join(remote, joining)
-            is_foreign = await _is_versionless(remote)
     if reply.responding_node_id == joining.node_id:
         raise StartupError(f"cannot join: {target} is this node itself", EXIT_REFUSED)
     try:
@@ -198,14 +199,13 @@ def as_startup_errors() -> Iterator[None]:
 
 async def _request_join(remote: PeerClient, joining: JoiningNode) -> JoinReply:
     request = JoinRequest(joining.own_url, joining.label, joining.node_id)
-    # Not in the body: nodes of the first release refuse a body with a field they do not know.
     query = f"?{urlencode({'name': joining.name})}" if joining.name else ""
     try:
         return await remote.join(request, query)
     except UntrustedError:
         raise  # nothing was sent
     except RemovedError as error:
-        # The member may also report its own removal. All releases name the node in the message.
+        # The member may also report its own removal. The message names the node.
         if f"node {joining.node_id} " in error.remote_message:
             raise RemovedIdError(f"cannot join: {error.message}", EXIT_REFUSED) from error
         raise
@@ -216,15 +216,18 @@ async def _request_join(remote: PeerClient, joining: JoiningNode) -> JoinReply:
         raise
 
 
-async def _is_versionless(remote: PeerClient) -> bool:
-    """Return whether a node is versionless, which shows in its lack of clock probes."""
+async def identify_supported_node(remote: PeerClient) -> int | None:
+    """Return a node's id, or None if it is versionless, and so has no clock probes.
+
+    Raises `TooOldError` if the node is too old to sync with.
+    """
     try:
-        await remote.probe_clock(0)
+        reply = await remote.probe_clock(0)
     except NotFoundError:
-        return True
-    except AeorError:
-        return False
-    return False
+        return None
+    if not is_supported(reply.protocol, reply.version):
+        raise too_old_error(remote.address, reply.version)
+    return reply.node_id
 
 
 async def obtain_token(address: str, secret: str, dial: Dial) -> str:
@@ -365,8 +368,8 @@ async def _fetch_cluster_identity(
         return _ClusterIdentity(config.cluster, names)
     if ours is None:
         return _ClusterIdentity()
-    # Nodes of older versions and of other systems send no name. They are of this node's cluster if
-    # they accept a token that was signed with this node's key.
+    # Nodes of other systems send no name. They are of this node's cluster if they accept a token
+    # that was signed with this node's key.
     async with dial(address, ours) as remote:
         try:
             await remote.fetch_node_id()
