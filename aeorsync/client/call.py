@@ -2,13 +2,12 @@
 
 The client retries with exponential backoff while the server is unreachable or reports that it is
 temporarily unavailable. It retries only if the server has responded before. Such a server is
-probably restarting, whereas a wrong address should fail immediately. A non-idempotent request is
-retried only if the server reported that it did nothing.
+probably restarting, whereas a wrong address should fail immediately. Every write is safe to retry,
+because the server deduplicates them (`wire.headers.REQUEST_ID_HEADER`).
 
     error                            retried
     -----                            -------
-    UnavailableError                 if the request is safe to retry, as every request is when the
-                                     server deduplicates them (`wire.headers.REQUEST_ID_HEADER`)
+    UnavailableError                 if the server has responded before
     ResponseTimeoutError             like UnavailableError, but the time without a response counts
                                      toward the retry timeout
     StaleError, RateLimitedError     always, because nothing was done
@@ -21,7 +20,6 @@ If the server sends a retry delay, the client waits that long, up to `RETRY_TIME
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, Self
 from urllib.parse import quote, urlencode
@@ -193,7 +191,6 @@ class BaseCalls:
         self._connection = connection
         self._retry_timeout_s = patience_s
         self._has_responded = False
-        self._deduplicates: bool | None = None
 
     async def __aenter__(self) -> Self:
         return self
@@ -276,7 +273,7 @@ class BaseCalls:
             is_sent = True
             return await self._read_body(call, deadline_s)
 
-        return await self._with_retries(attempt, is_repeatable=request.may_repeat)
+        return await self._with_retries(attempt)
 
     async def _read_body(self, request: Request, deadline_s: float) -> bytes:
         body = bytearray()
@@ -305,11 +302,9 @@ class BaseCalls:
             ):
                 return dict(response.headers)
 
-        return await self._with_retries(once, is_repeatable=True)
+        return await self._with_retries(once)
 
-    async def _with_retries[T](
-        self, attempt: Callable[[], Awaitable[T]], *, is_repeatable: bool
-    ) -> T:
+    async def _with_retries[T](self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Retry an attempt according to the rules in the module docstring."""
         clock = asyncio.get_running_loop().time
         began, end = clock(), 0.0
@@ -321,7 +316,7 @@ class BaseCalls:
                 pause = pauses.next(error)
                 waits_since = began if isinstance(error, ResponseTimeoutError) else clock()
                 end = end or waits_since + self._retry_timeout_s
-                if clock() + pause > end or not await self._should_retry(error, is_repeatable):
+                if clock() + pause > end or not self._should_retry(error):
                     raise
                 await asyncio.sleep(pause)
             else:
@@ -332,21 +327,10 @@ class BaseCalls:
         """Sleep for the next backoff delay before resuming an interrupted operation."""
         await asyncio.sleep(pauses.next())
 
-    async def _should_retry(self, error: AeorError, is_repeatable: bool) -> bool:  # noqa: FBT001
-        if not error.is_transient or not isinstance(error, UnavailableError):
-            return error.is_transient
-        return self._has_responded and (is_repeatable or bool(await self._deduplicates_requests()))
-
-    async def _deduplicates_requests(self) -> bool | None:
-        """Return whether the server deduplicates retried requests, or None if it is unreachable.
-
-        The server is queried on first use, and the result is cached.
-        """
-        if self._deduplicates is None:
-            with suppress(AeorError):
-                call = Call("GET", "/blobs/config")
-                self._deduplicates = (await self._request_json(call, _ServerConfig)).remembers
-        return self._deduplicates
+    def _should_retry(self, error: AeorError) -> bool:
+        if isinstance(error, UnavailableError):
+            return error.is_transient and self._has_responded
+        return error.is_transient
 
 
 class ItemsPage[T](msgspec.Struct, frozen=True):
@@ -354,12 +338,6 @@ class ItemsPage[T](msgspec.Struct, frozen=True):
 
     items: list[T]
     next: str | None = None
-
-
-class _ServerConfig(msgspec.Struct, frozen=True):
-    """The part of the server's configuration that this module needs."""
-
-    remembers: bool = False
 
 
 class Backoff:

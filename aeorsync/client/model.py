@@ -12,7 +12,6 @@ they are decoded from: they use None for missing fields, omit fields, or combine
 from typing import Any, Final, Literal
 
 import msgspec
-from msgspec import UNSET, UnsetType
 
 from aeorsync.wire.conflicts import Ancestor as Ancestor  # noqa: PLC0414  # public here
 from aeorsync.wire.conflicts import Author as Author  # noqa: PLC0414  # public here
@@ -57,8 +56,7 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
         version: Version ID. Only `stat` sets it.
         mtime_ns: ``mtime`` in nanoseconds. Only `stat` sets it.
         mode: Permission bits for a local copy, as three octal digits. They keep users who cannot
-            read the original from reading the copy. None for links, for implicit folders, and in
-            listings from older servers, which report the mode only in `stat`.
+            read the original from reading the copy. None for links and implicit folders.
     """
 
     path: str
@@ -95,14 +93,11 @@ class Page(msgspec.Struct, frozen=True):
 
     Attributes:
         items: The entries on this page.
-        total: Total number of entries, or None when paging by name.
-        next: The name after which the next page starts, or None on the last page. Unset when
-            paging by offset.
+        next: The name after which the next page starts, or None on the last page.
     """
 
     items: list[Entry]
-    total: int | None = None
-    next: str | UnsetType | None = UNSET
+    next: str | None
 
 
 class WriteResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -128,7 +123,6 @@ class DeleteResult(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         conflict: Whether a version that the caller had not seen remains at the path, in conflict.
-            Older servers do not report this.
     """
 
     conflict: bool = False
@@ -161,8 +155,7 @@ class ResolveResult(msgspec.Struct, frozen=True):
     Attributes:
         path: The path of the conflict.
         version: ID of the version that readers now see. `undo_resolve` accepts it.
-        kept: The discarded versions, which ``restore(path, version=...)`` can restore. Empty if an
-            older server does not retain them.
+        kept: The discarded versions, which ``restore(path, version=...)`` can restore.
         copies: The copies that `keep_both` saved next to the path.
     """
 
@@ -313,11 +306,11 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True):
             restore.
         private: Private folders that were different at that time and are left unchanged.
         content_checked: After a dry run, whether the node has checked that the content of
-            ``changes`` still exists. Nodes before 0.2.0 cannot check this.
+            ``changes`` still exists.
         earliest: After a dry run, the earliest useful time. It is set if the path had never
             contained a file by the requested time, so that all its files would be deleted.
         unversioned: After a dry run, the folders at or below the path that retain replaced
-            versions for less than an hour. Nodes before 0.2.0 do not report them.
+            versions for less than an hour.
         blocked: The paths in ``unknown`` that are left unchanged because they are now directories
             with contents that must remain.
         disconnected_peers: After a dry run, the names of the nodes whose latest changes the server

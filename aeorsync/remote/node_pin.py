@@ -10,7 +10,7 @@ therefore names the node that it is for (`wire.headers.PIN_HEADER`).
     is 421 `_MAX_ATTEMPTS` times       NodeChangedError, also for all further requests
     is another node's, to a request    a read is sent again; a write raises NodeChangedError
     sent before a node was chosen
-    names no node                      accepted: it is from a proxy, or from an old node
+    names no node                      accepted: it is from a proxy, or the node is starting
 """
 
 from collections.abc import Awaitable, Callable

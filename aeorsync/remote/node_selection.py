@@ -14,11 +14,10 @@ identifies its node, so a node is recognized at any address before a request is 
     --------                                         ------
     is the named URL's, with ``named_first``         used
     rejects the key                                  last resort, so the caller sees the 401
-    was named by the user                            used; last resort if removed or leaving, or if
-                                                     too old and not the named URL's node
+    was named by the user                            used; last resort if removed or leaving
     is removed or filtered, according to the cache   skipped, since it may not know that itself
     has the role ``full``                            used
-    has another role, or is too old to report one    skipped; last resort if it is preferred
+    has another role, or reports none                skipped; last resort if it is preferred
 """
 
 import asyncio
@@ -84,7 +83,6 @@ class _Candidate:
     """A node that has been asked for its address list."""
 
     node_id: int
-    is_node_of_named_url: bool
     is_named: bool  # whether the user supplied its address, as the named URL or an additional one
     cached_role: str | None  # its role according to the cache, if it is listed there
     status: int | None  # of its response; None if there was none
@@ -98,7 +96,6 @@ class NodeSelector:
         node_id: The node in use, or None before the first connection.
         url: The address in use.
         known: The cluster's addresses.
-        lists_addresses: Whether the node in use has responded to ``GET /addresses``.
     """
 
     def __init__(
@@ -113,7 +110,6 @@ class NodeSelector:
         self.node_id: int | None = None
         self.url = named_url
         self.known = KnownAddresses()
-        self.lists_addresses = False
         self._named_url = named_url
         self._authority = authority
         self._is_named_only = roaming.nodes == "named"
@@ -320,7 +316,6 @@ class NodeSelector:
             return _Verdict.USE
         candidate = _Candidate(
             node_id=node,
-            is_node_of_named_url=is_node_of_named_url,
             is_named=is_named,
             cached_role=cached_role,
             status=status,
@@ -397,9 +392,6 @@ class NodeSelector:
         if self._cache is not None and not is_unchanged:
             with suppress(OSError):  # the addresses stay in memory
                 await blocking.run(self._cache.update, change)
-        self.lists_addresses = line in self._lists or (
-            self.lists_addresses and node == self.node_id
-        )
         self.node_id, self.url = node, line.url
 
 
@@ -407,13 +399,10 @@ def _judge_response(candidate: _Candidate, preferred: int | None) -> _Verdict:
     """Apply the rows of the table in the module docstring that depend on the node's response."""
     if candidate.status == HTTPStatus.UNAUTHORIZED:
         return _Verdict.LAST_RESORT
-    is_too_old = candidate.status == HTTPStatus.NOT_FOUND
-    role = None if is_too_old else candidate.roles.get(candidate.node_id, candidate.cached_role)
+    role = candidate.roles.get(candidate.node_id, candidate.cached_role)
     if candidate.is_named:
         if candidate.cached_role == ROLE_REMOVED or role in {ROLE_REMOVED, ROLE_LEAVING}:
             return _Verdict.LAST_RESORT
-        if is_too_old and not candidate.is_node_of_named_url:
-            return _Verdict.LAST_RESORT  # an older node denies all access to a device key
         return _Verdict.USE
     if role == ROLE_FULL and not _may_be_behind_filter(candidate, preferred):
         return _Verdict.USE

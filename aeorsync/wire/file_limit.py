@@ -1,12 +1,6 @@
-"""The limit on new files, which nodes and clients check with the same code.
+"""The limits on new files, which nodes and clients check with the same code."""
 
-Each node announces the largest file that it accepts. The limit of a cluster is the lowest one
-among its members, so that a file that one node accepts reaches all of them.
-
-No limit is below `limits.UNANNOUNCED_MAX_FILE`, so the limit is looked up only for larger files.
-"""
-
-from typing import Final, NamedTuple
+from typing import Final
 
 from aeorsync.errors import TooLargeError
 from aeorsync.wire import limits
@@ -15,43 +9,12 @@ _PADDING_DIVISOR: Final = 25
 """Encryption adds less than 4% to a large file."""
 
 
-class FileLimit(NamedTuple):
-    """The largest file that a cluster accepts.
-
-    Attributes:
-        size: The size in bytes, or 0 if none was announced.
-        node: The name of the older member that lowers the limit. Empty if there is none.
-    """
-
-    size: int
-    node: str = ""
-
-    @property
-    def max_bytes(self) -> int:
-        """The limit that applies."""
-        return max(self.size, limits.UNANNOUNCED_MAX_FILE)
-
-    def check(self, path: str | None, size: int, *, is_encrypted: bool = False) -> None:
-        """Raise `TooLargeError` if a new file exceeds the limit.
-
-        The padding of an encrypted file does not count, except for nodes that announce no limit.
-        """
-        allowed = self.max_bytes
-        if is_encrypted and self.size:
-            allowed += allowed // _PADDING_DIVISOR
-        if size <= allowed:
-            return
-        text = f"the file is larger than the limit of {format_limit(self.max_bytes)}"
-        if self.node:
-            text += f". To raise the limit, upgrade the node {self.node}"
-        elif not self.size:
-            text += ". To raise the limit, upgrade the server"
-        raise _refusal(path, text)
-
-
-def may_exceed_limit(size: int) -> bool:
-    """Whether a file is so large that the cluster's limit has to be looked up."""
-    return size > limits.UNANNOUNCED_MAX_FILE
+def check_file_size(path: str | None, size: int, *, is_encrypted: bool = False) -> None:
+    """Raise `TooLargeError` if a new file exceeds the limit. Encryption's padding is free."""
+    padding = limits.MAX_FILE // _PADDING_DIVISOR if is_encrypted else 0
+    if size > limits.MAX_FILE + padding:
+        limit = format_limit(limits.MAX_FILE)
+        raise _refusal(path, f"the file is larger than the limit of {limit}")
 
 
 def check_chunk_count(path: str | None, count: int) -> None:

@@ -1,16 +1,13 @@
-"""No route adds a file that some member of the cluster would not accept."""
+"""No route adds a file over the limit."""
 
+from collections.abc import Callable
 from pathlib import Path
 from unittest.mock import patch
 
 import httpx
 import pytest
 
-from aeorsync.core.paths import join
 from aeorsync.node.storage.content.files import FileReader
-from aeorsync.node.storage.records.members import Members
-from aeorsync.node.storage.records.node_metadata import NODES
-from aeorsync.node.storage.records.record_cache import put_record
 from aeorsync.wire import limits
 from tests.api.blob_calls import commit, file_entry, hex_ids, upload
 from tests.support.api.nodes import NodeClient, Start
@@ -18,47 +15,20 @@ from tests.support.api.public_links import CURL, request_as_visitor
 from tests.support.messages import assert_mentions
 
 GIB = 1 << 30
-OLD_LIMIT, NEW_LIMIT = 1_000, 5_000
-LARGE = b"x" * (OLD_LIMIT + 1)
+LIMIT = 1_000
+LARGE = b"x" * (LIMIT + 1)
 SEALED = "application/vnd.aeorsync.sealed"
 
 
 @pytest.fixture
-def small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(limits, "UNANNOUNCED_MAX_FILE", OLD_LIMIT)
-    monkeypatch.setattr(limits, "MAX_FILE", NEW_LIMIT)
-
-
-def add_member(call: NodeClient, record: bytes | None = b'{"name":"attic"}') -> None:
-    """Add node 2 with its metadata, by default as 0.5.0 writes it."""
-    repository = call.repository
-    Members(repository).add_missing([2])
-    if record is not None:
-        path = join(NODES, "2.json")
-        repository.commit(lambda draft: put_record(repository, draft, path, record)).result()
-
-
-def announced(call: NodeClient) -> tuple[int, str]:
-    config = call.json("GET", "/blobs/config")
-    return config["max_file_size"], config["limiting_node"]
+def lower_limit(monkeypatch: pytest.MonkeyPatch) -> Callable[[], None]:
+    """Return a function that lowers the limit, so that a test can first store a larger file."""
+    return lambda: monkeypatch.setattr(limits, "MAX_FILE", LIMIT)
 
 
 def assert_refused(reply: httpx.Response, *facts: str) -> None:
     assert reply.status_code == 413, reply.text
     assert_mentions(reply.json()["error"], *facts)
-
-
-def test_the_limit_is_the_lowest_among_the_current_members(call: NodeClient) -> None:
-    assert announced(call) == (100 * GIB, "")
-    add_member(call, None)
-    assert announced(call) == (0, "2")
-    add_member(call)
-    assert announced(call) == (0, "attic")
-    add_member(call, b'{"name":"attic","max_file_size":%d}' % (500 * GIB))
-    assert announced(call) == (100 * GIB, "")
-    add_member(call)
-    Members(call.repository).remove(2)
-    assert announced(call) == (100 * GIB, "")
 
 
 @pytest.mark.parametrize("states_size", [True, False])
@@ -76,29 +46,30 @@ def test_a_commit_over_100_gib_is_refused_before_the_file_is_read(
     assert reply.json()["path"] == "/image"
 
 
-@pytest.mark.usefixtures("small_limits")
-def test_a_commit_names_the_node_to_upgrade_and_changes_nothing(call: NodeClient) -> None:
-    add_member(call)
+def test_a_commit_over_the_limit_names_the_file_and_changes_nothing(
+    call: NodeClient, lower_limit
+) -> None:
+    lower_limit()
     upload(call, LARGE, LARGE[1:])
     fitting = file_entry("/fits", LARGE[1:])
-    assert_refused(commit(call, fitting, file_entry("/large", LARGE)), "upgrade", "attic")
+    assert_refused(commit(call, fitting, file_entry("/large", LARGE)), "/large", "limit")
     assert call.read("/fits") is None
     assert commit(call, fitting).status_code == 200
 
 
-@pytest.mark.usefixtures("small_limits")
 @pytest.mark.parametrize("url", ["/files/new", "/dav/new", "/files/new?fork=draft"])
-def test_a_put_obeys_the_limit_of_an_older_member(call: NodeClient, url: str) -> None:
+def test_a_put_obeys_the_limit(call: NodeClient, lower_limit, url: str) -> None:
     call.json("POST", "/versions/forks", json={"name": "draft"})
-    add_member(call)
+    lower_limit()
     assert call.status("PUT", url, content=LARGE) == 413
     assert call.status("GET", url) == 404
 
 
-@pytest.mark.usefixtures("small_limits")
-def test_a_file_over_the_limit_can_be_moved_and_restored_but_not_copied(call: NodeClient) -> None:
+def test_a_file_over_the_limit_can_be_moved_and_restored_but_not_copied(
+    call: NodeClient, lower_limit
+) -> None:
     call.json("PUT", "/files/a/large", content=LARGE)
-    add_member(call)
+    lower_limit()
     call("POST", "/files/copy", json={"paths": ["/a/large"], "destination": "/copies"})
     assert call.read("/copies/large") is None
     assert call.status("MOVE", "/dav/a", headers={"Destination": "/dav/b"}) == 201
@@ -109,50 +80,48 @@ def test_a_file_over_the_limit_can_be_moved_and_restored_but_not_copied(call: No
     assert call.read("/c") == LARGE
 
 
-@pytest.mark.usefixtures("small_limits")
 def test_an_import_with_a_file_over_the_limit_changes_nothing(
-    call: NodeClient, start: Start, tmp_path: Path
+    call: NodeClient, lower_limit, start: Start, tmp_path: Path
 ) -> None:
     call.json("PUT", "/files/a", content=b"small")
     call.json("PUT", "/files/large", content=LARGE)
     other = start(tmp_path / "other")
-    add_member(other)
+    lower_limit()
     archive = call("POST", "/versions/export").content
-    assert_refused(other("POST", "/versions/import", content=archive), "/large", "attic")
+    assert_refused(other("POST", "/versions/import", content=archive), "/large", "limit")
     assert other.read("/a") is None
 
 
-@pytest.mark.usefixtures("small_limits")
-def test_an_upload_link_refuses_a_file_without_naming_nodes_or_paths(call: NodeClient) -> None:
+def test_an_upload_link_refuses_a_file_without_naming_its_path(
+    call: NodeClient, lower_limit
+) -> None:
     call.json("POST", "/files/mkdir", json={"path": "/inbox"})
     link = {"public_link": {"path": "/inbox", "hand_in": True}}
     url = call.json("POST", "/auth/keys", json=link)["url"] + "/film"
-    add_member(call)
+    lower_limit()
     whole = request_as_visitor(call, url, CURL, method="PUT", content=LARGE)
     part = request_as_visitor(call, f"{url}?upload=1&size={len(LARGE)}", CURL, method="PATCH")
     assert (whole.status_code, part.status_code) == (413, 413)
-    assert "attic" not in whole.text + part.text
     assert "inbox" not in whole.text + part.text
-    assert "upgrade" not in whole.text + part.text
 
 
-@pytest.mark.usefixtures("small_limits")
-def test_a_refused_restore_names_the_file_that_is_over_the_limit(call: NodeClient) -> None:
+def test_a_refused_restore_names_the_file_that_is_over_the_limit(
+    call: NodeClient, lower_limit
+) -> None:
     call.json("PUT", "/files/a/large", content=LARGE)
     call.json("POST", "/versions/snapshots", json={"name": "before"})
     call.json("PUT", "/files/a/large", content=b"small")
-    add_member(call)
-    assert_refused(call("POST", "/versions/restore", json={"name": "before"}), "/a/large", "attic")
+    lower_limit()
+    assert_refused(call("POST", "/versions/restore", json={"name": "before"}), "/a/large", "limit")
 
 
-@pytest.mark.usefixtures("small_limits")
-def test_the_padding_of_an_encrypted_file_counts_only_for_older_members(call: NodeClient) -> None:
-    padded, padded_for_old = bytes(NEW_LIMIT + 150), bytes(OLD_LIMIT + 30)
-    upload(call, padded, padded_for_old)
+def test_the_padding_of_an_encrypted_file_does_not_count(call: NodeClient, lower_limit) -> None:
+    padded, too_large = bytes(LIMIT + 30), bytes(LIMIT + 50)
+    upload(call, padded, too_large)
+    lower_limit()
     assert commit(call, file_entry("/plain", padded)).status_code == 413
     assert commit(call, file_entry("/a", padded, content_type=SEALED)).status_code == 200
-    add_member(call)
-    assert commit(call, file_entry("/b", padded_for_old, content_type=SEALED)).status_code == 413
+    assert commit(call, file_entry("/b", too_large, content_type=SEALED)).status_code == 413
 
 
 def test_a_file_that_the_node_cuts_into_too_many_chunks_is_refused(

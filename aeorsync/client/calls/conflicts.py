@@ -2,11 +2,8 @@
 
 from aeorsync.client.call import BaseCalls, Call, Consistency, ItemsPage, url_path
 from aeorsync.client.model import Conflict, ResolveResult
-from aeorsync.errors import BadRequestError, NotFoundError
 
 _Body = dict[str, str | None]
-_OLD_SERVER_ERRORS = (" has no version  to give up", "pick one version, or give one up, not both")
-_OLD_SERVER_PICK_ERROR = "pick must be winner, loser or the id of a version"
 
 
 class ConflictsPage(ItemsPage[Conflict], frozen=True):
@@ -95,7 +92,7 @@ class ConflictCalls(BaseCalls):
             >>> client.keep_both("/plan.txt", "plan of Bob.txt").copies[0].path
             '/plan of Bob.txt'
         """
-        return await self._post_newer_resolution(
+        return await self._post_resolution(
             path, {"keep_both": name, "pick": pick}, if_match, consistency
         )
 
@@ -117,13 +114,7 @@ class ConflictCalls(BaseCalls):
             PreconditionError: The conflict no longer matches ``if_match``. Nothing was changed.
             NotFoundError: The path has no conflict.
         """
-        try:
-            return await self._post_resolution(path, {"pick": "merge"}, if_match, consistency)
-        except BadRequestError as error:
-            if error.message.endswith(_OLD_SERVER_PICK_ERROR):
-                text = f"the server is too old to merge; {path} was not changed"
-                raise BadRequestError(text) from error
-            raise
+        return await self._post_resolution(path, {"pick": "merge"}, if_match, consistency)
 
     async def undo_resolve(
         self, path: str, version: str, *, consistency: Consistency | None = None
@@ -149,7 +140,7 @@ class ConflictCalls(BaseCalls):
             >>> settled = client.resolve("/plan.txt", "loser")
             >>> client.undo_resolve("/plan.txt", settled.version)
         """
-        return await self._post_newer_resolution(path, {"undo": version}, None, consistency)
+        return await self._post_resolution(path, {"undo": version}, None, consistency)
 
     async def discard_version(
         self,
@@ -179,23 +170,6 @@ class ConflictCalls(BaseCalls):
         headers = None if if_match is None else {"If-Match": if_match}
         call = Call("POST", _conflict_url(path), body=body, headers=headers)
         return await self._request_json(call, ResolveResult, consistency)
-
-    async def _post_newer_resolution(
-        self, path: str, body: _Body, if_match: str | None, consistency: Consistency | None
-    ) -> ResolveResult:
-        """Send a request that older servers would misread as ``{"pick": "winner"}``.
-
-        Adding an empty ``give_up`` field makes them reject the request instead.
-        """
-        try:
-            return await self._post_resolution(
-                path, {**body, "give_up": ""}, if_match, consistency
-            )
-        except (BadRequestError, NotFoundError) as error:
-            if error.message.endswith(_OLD_SERVER_ERRORS):
-                text = f"the server is too old for this operation; {path} was not changed"
-                raise BadRequestError(text) from error
-            raise
 
 
 def _conflict_url(path: str) -> str:

@@ -17,9 +17,6 @@ class DeviceCalls(BaseCalls):
 
         Args:
             consistency: Overrides the client's `Consistency` for this call.
-
-        Raises:
-            NotFoundError: The server is too old to have devices.
         """
         call = Call("GET", "/devices")
         return await self._request_json(call, DevicesReply, consistency)

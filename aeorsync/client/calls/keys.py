@@ -57,7 +57,6 @@ class KeyCalls(BaseCalls):
             label=label, expires_in_days=days, expires_in_minutes=minutes, user_id=user_id
         )
         body["rules"] = [dict(rule) for rule in rules]
-        # Not retried, because a second call would create a second key.
         return await self._request_json(Call("POST", "/auth/keys", body=body), Key, consistency)
 
     async def share(  # noqa: PLR0913  # the options of `aeorsync share`
@@ -128,5 +127,5 @@ class KeyCalls(BaseCalls):
 
 
 def _without_none(**fields: object) -> dict[str, object]:
-    """Return the fields that are not None, because older servers reject unknown fields."""
+    """Return the fields that are not None, so that the server applies its defaults."""
     return without_none(fields)

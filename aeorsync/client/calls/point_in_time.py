@@ -1,23 +1,19 @@
 """Point-in-time lookups and restores. The server determines the state at a given time."""
 
 from datetime import datetime
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, url_path
 from aeorsync.client.calls.reads import ReadCalls
 from aeorsync.client.model import Entry, RestoreResult, Version
 from aeorsync.errors import (
     BadRequestError,
-    InvalidFieldError,
     NotFoundError,
     PreconditionError,
 )
 
 PointInTime = datetime | int
 """A datetime (local time if naive), or milliseconds since the Unix epoch."""
-
-_OLD_SERVER_ERROR: Final = "must say what to bring back"
-"""The error that the oldest servers return. Newer ones name the unknown field."""
 
 
 class DryRunOptions(NamedTuple):
@@ -41,7 +37,7 @@ class PointInTimeCalls(ReadCalls):
         Raises:
             NotFoundError: The file did not exist at that time, or that version is no longer
                 retained.
-            BadRequestError: The path is a folder, or the server is too old for this call.
+            BadRequestError: The path is a folder.
             PreconditionError: The file changed during the call. Call the method again.
 
         Example:
@@ -83,7 +79,7 @@ class PointInTimeCalls(ReadCalls):
         """Restore a path recursively to a point in time, or do a dry run if ``preview`` is set.
 
         Raises:
-            BadRequestError: The time is in the future, or the server is too old.
+            BadRequestError: The time is in the future.
         """
         given = {name: one for name, one in (preview or DryRunOptions())._asdict().items() if one}
         call = Call(
@@ -93,16 +89,7 @@ class PointInTimeCalls(ReadCalls):
             may_repeat=True,
             deadline_s=LONG_TIMEOUT_S,
         )
-        try:
-            return await self._request_json(call, RestoreResult)
-        except BadRequestError as error:
-            if preview and given.keys() - {"after"} and isinstance(error, InvalidFieldError):
-                # Nodes before 0.2.0 know only ``after``.
-                return await self._restore_to_time(path, at, DryRunOptions(preview.after))
-            if isinstance(error, InvalidFieldError) or error.message.endswith(_OLD_SERVER_ERROR):
-                text = f"{self.address} is too old to support point-in-time history"
-                raise BadRequestError(f"{text}; nothing was changed") from error
-            raise
+        return await self._request_json(call, RestoreResult)
 
 
 def version_from_entry(entry: Entry) -> Version:

@@ -356,7 +356,6 @@ class ReadCalls(BaseCalls):
         """Send a request with retries. The response stays open until ``stack`` is closed."""
         return await self._with_retries(
             lambda: stack.enter_async_context(self._connection.exchange(request)),
-            is_repeatable=True,
         )
 
 

@@ -62,15 +62,12 @@ class NodeCalls(BaseCalls):
 
         Args:
             path: The path on the server.
-            old_versions: Remove only old versions and deleted files. If the server is too old for
-                this option, the call raises `BadRequestError` and removes nothing.
+            old_versions: Remove only old versions and deleted files.
             dry_run: Only report what would be removed.
             seen: The ``seen`` value from a dry run. The call raises `PreconditionError` if
                 anything was written since then.
         """
-        body: Json = {"path": path, "dry_run": dry_run, "seen": seen}
-        if old_versions:
-            body["old_versions"] = True
+        body: Json = {"path": path, "dry_run": dry_run, "seen": seen, "old_versions": old_versions}
         call = Call("POST", "/system/purges", body=body, deadline_s=LONG_TIMEOUT_S)
         return await self._request_json(call, Json)
 

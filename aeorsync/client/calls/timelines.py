@@ -1,14 +1,9 @@
 """Requests the timeline of a directory."""
 
-from typing import Final
-
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, url_path
 from aeorsync.client.calls.point_in_time import PointInTime, to_epoch_ms
 from aeorsync.client.calls.reads import ReadCalls
-from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.wire.timeline import Timeline
-
-_NO_ROUTE: Final = "no such endpoint"
 
 
 class TimelineCalls(ReadCalls):
@@ -34,7 +29,6 @@ class TimelineCalls(ReadCalls):
 
         Raises:
             NotFoundError: No directory is known at the path.
-            BadRequestError: The server is too old to have timelines.
 
         Example:
             >>> for entry in client.timeline("/docs").entries:
@@ -50,10 +44,4 @@ class TimelineCalls(ReadCalls):
             },
             deadline_s=LONG_TIMEOUT_S,
         )
-        try:
-            return await self._request_json(call, Timeline, consistency)
-        except NotFoundError as error:
-            if error.remote_message != _NO_ROUTE:
-                raise
-            text = f"{self.address} is too old to show the timeline of a directory; upgrade it"
-            raise BadRequestError(text) from error
+        return await self._request_json(call, Timeline, consistency)

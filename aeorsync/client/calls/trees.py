@@ -7,7 +7,6 @@ from contextlib import aclosing
 from typing import Any, Final, Literal
 
 import msgspec
-from msgspec import UNSET
 
 from aeorsync.client.batched_iterator import BatchedIterator
 from aeorsync.client.call import (
@@ -36,9 +35,6 @@ from aeorsync.wire.limits import MAX_PAGE
 
 MAX_PAGE_ROWS: Final = 2_000
 """Entries requested at a time."""
-MAX_OFFSET_PAGE_ROWS: Final = 25_000
-"""Entries requested at a time from an older server, which skips names between pages when files are
-deleted meanwhile."""
 Sort = Literal["name", "size", "mtime", "created_at", "updated_at"]
 
 
@@ -112,28 +108,8 @@ class TreeCalls(BaseCalls):
                 if after == start:
                     raise
                 return  # the remaining entries were deleted
-            if page.next is UNSET:
-                yield await self._list_by_offset(path, query, start)
-                return
             yield page.items
             after = page.next
-
-    async def _list_by_offset(self, path: str, query: Query, start: str) -> Sequence[Entry]:
-        """Return the entries after a name from an older server, using large offset pages."""
-        found: dict[str, Entry] = {}
-        at, total = 0, 1
-        while at < total:
-            page = await self._fetch_page(
-                path, {**query, "limit": MAX_OFFSET_PAGE_ROWS, "offset": at}
-            )
-            found.update((entry.path, entry) for entry in page.items)
-            at, total = at + MAX_OFFSET_PAGE_ROWS, page.total or 0
-        prefix = f"{path.rstrip('/')}/" if query["depth"] else ""
-        names = {
-            (one.path if prefix else one.name).removeprefix(prefix): one for one in found.values()
-        }
-        order = sorted((name.split("/"), name) for name in names)
-        return [names[name] for parts, name in order if not start or parts > start.split("/")]
 
     async def _fetch_page(
         self, path: str, query: Query, consistency: Consistency | None = None
@@ -432,9 +408,6 @@ class TreeCalls(BaseCalls):
             >>> client.copy("/plan.txt", "/plan.txt.bak", exact=True).copied
             ['/plan.txt.bak']
         """
-        if exact and await self._deduplicates_requests() is False:
-            # Such a server would ignore ``exact`` and create a folder.
-            raise BadRequestError("the server is too old to copy to a path; nothing was copied")
         sources = [paths] if isinstance(paths, str) else list(paths)
         body: dict[str, object] = {"paths": sources, "destination": folder}
         body |= {name: True for name, given in (("exact", exact), ("replace", replace)) if given}

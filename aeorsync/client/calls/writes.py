@@ -38,7 +38,7 @@ from aeorsync.remote.messages import Request, request_id_header
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire import blobs
-from aeorsync.wire.file_limit import check_body_size
+from aeorsync.wire.file_limit import check_body_size, check_file_size
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import MODE, MTIME, format_mode, format_mtime
 from aeorsync.wire.limits import MIB
@@ -173,7 +173,7 @@ class WriteCalls(SyncCalls):
         )
         with open_source(source) as local:
             options = options.with_file_defaults(local.file_stat, has_mode=local.has_mode())
-            await self._check_file_size(path, local.size or 0)
+            check_file_size(path, local.size or 0)
             head = await blocking.run(local.read, MAX_SINGLE_REQUEST_SIZE + 1)
             if len(head) <= MAX_SINGLE_REQUEST_SIZE:
                 await blocking.run(local.require_unchanged)
@@ -261,7 +261,7 @@ class WriteCalls(SyncCalls):
         batcher = ChunkBatcher(local.read, head)
         await upload.send(batcher)
         await blocking.run(local.require_unchanged)
-        await self._check_file_size(path, batcher.size)  # a stream's size is known only now
+        check_file_size(path, batcher.size)  # a stream's size is known only now
         file = blobs.CommitFile(
             path=path,
             chunk_ids=batcher.joined_ids,

@@ -207,10 +207,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
                 found[inner] = None  # do not let it block the other files
         missing = sorted(one for one, source in found.items() if source is None)
         if full_path in missing:
-            raise NotFoundError(
-                f"the content of {full_path} is no longer on any reachable node, or the node "
-                "is too old to serve deleted files and must be upgraded"
-            )
+            raise NotFoundError(f"the content of {full_path} is no longer on any reachable node")
         wanted = without_none(found)
         await self._apply_restore(wanted, {}, consistency)
         restored = deepest_first(wanted)[::-1]

@@ -141,7 +141,7 @@ def open_with_passphrase(
 ) -> tuple[FolderKey, StoredSlot]:
     """Derive keys from a passphrase and try them on the slots. See `unlock`. Blocking."""
     try:
-        # Earlier versions accepted passphrases in any encoding, so invalid UTF-8 is tried too.
+        # Earlier releases made folders with passphrases in any encoding, so such bytes are tried.
         return open_slots(root, kdf, slots, kdf.derive_keys(passphrase))
     except PassphraseError as error:
         if _is_utf8(passphrase):

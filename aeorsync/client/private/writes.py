@@ -35,6 +35,7 @@ from aeorsync.wire.blobs import (
     CommitReply,
     CommitRequest,
 )
+from aeorsync.wire.file_limit import check_file_size
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import format_mode
 from aeorsync.wire.sync import FolderAdded
@@ -99,9 +100,6 @@ class PrivateWriteCalls(PrivateReadCalls):
             replies.append(await self._server.commit(request, chunks, consistency=consistency))
         return replies
 
-    async def _check_file_size(self, path: str, size: int) -> None:
-        await self._node._check_file_size(path, size)  # noqa: SLF001 - this client has no connection
-
     # The three upload methods of `put`
 
     async def _put_small(
@@ -149,7 +147,7 @@ class PrivateWriteCalls(PrivateReadCalls):
         )
         await ChunkUploader(self._server, local.size, progress).send(batcher)
         await blocking.run(local.require_unchanged)
-        await self._check_file_size(path, batcher.size)  # a stream's size is known only now
+        check_file_size(path, batcher.size)  # a stream's size is known only now
         return await self._commit_upload(full_path, batcher, options)
 
     def _upload_target(self, path: str, options: WriteOptions) -> TreePath:

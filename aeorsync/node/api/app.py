@@ -409,7 +409,7 @@ async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Respo
             is_check_uniform=lambda: (
                 not call.node.repository.policies.table.has_restricted_writers
             ),
-            file_limit=call.node.member.roster.facts.file_limit,
+            limits_file_size=True,
         )
         try:
             write = replace(call, idempotency=idempotency, intent=intent)

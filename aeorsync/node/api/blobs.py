@@ -105,6 +105,7 @@ from aeorsync.wire.deltas import (
 from aeorsync.wire.framing import Kind
 from aeorsync.wire.headers import REMAINING_BYTES_HEADER
 from aeorsync.wire.limits import MIB
+from aeorsync.wire.protocol import PROTOCOL
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 
 _PREDECESSOR_WAIT_S: Final = 0.05
@@ -123,31 +124,18 @@ routes = Routes()
 async def get_chunking_config(call: Call) -> Json[ConfigReply]:
     """Get the cluster id and the chunking parameters."""
     node = call.node
-    file_limit, accepts_clones = await blocking.run(
-        lambda: (node.member.roster.facts.file_limit(), can_clone(node))
-    )
     return json_response(
         ConfigReply(
             HASH_ALGORITHM,
             limits.MAX_CHUNK,
             CHUNK_PREFIX,
-            deltas=True,
-            packed=True,
+            protocol=PROTOCOL,
             cluster=node.cluster,
             formerly=node.previous_fingerprints,
-            remembers=True,
-            exact_modes=True,
-            origins=True,
-            confirmations=True,
-            merges=True,
-            items=True,
-            moved_bases=True,
-            bare_versions=True,
-            max_file_size=file_limit.size,
-            limiting_node=file_limit.node,
-            clones=accepts_clones,
-            machine=machine.machine_name(),
             node_id=node.member.node_id,
+            max_file_size=limits.MAX_FILE,
+            clones=await blocking.run(can_clone, node),
+            machine=machine.machine_name(),
         )
     )
 

@@ -12,11 +12,10 @@ import msgspec
 from aeorsync.core.private.layout import SEALED_TYPE
 from aeorsync.core.versions import MAX_SIZE, Content
 from aeorsync.errors import DECODE_ERRORS, TooLargeError
-from aeorsync.node.api.state.node import Node
 from aeorsync.node.storage.content.assembly import FilePlan
 from aeorsync.wire import limits
 from aeorsync.wire.blobs import CommitRequest
-from aeorsync.wire.file_limit import may_exceed_limit
+from aeorsync.wire.file_limit import check_file_size
 
 _ARRAY_HEADER_SIZES = {b"\xdc": 3, b"\xdd": 5}
 """The first byte of a msgpack array, and the offset at which its length field ends."""
@@ -59,7 +58,6 @@ class EarlySizeCheck:
         old_contents: The files that the commit deletes or replaces.
     """
 
-    node: Node
     request: CommitRequest
     old_contents: Collection[Content]
 
@@ -67,12 +65,12 @@ class EarlySizeCheck:
         """Raise `TooLargeError` if the request states a size that is over the limit."""
         for file in self.request.files:
             # A number that no version can have is invalid, which the assembly reports.
-            if file.size is not None and may_exceed_limit(file.size) and file.size < MAX_SIZE:
+            if file.size is not None and limits.MAX_FILE < file.size < MAX_SIZE:
                 self._check(file.path, file.size)
 
     def check_assembled_size(self, plan: FilePlan, size: int) -> None:
         """Raise `TooLargeError` if the chunks of a file add up to more than the limit."""
-        if may_exceed_limit(size):
+        if size > limits.MAX_FILE:
             self._check(plan.path, size)
 
     def _check(self, path: str, size: int) -> None:
@@ -81,4 +79,4 @@ class EarlySizeCheck:
         is_encrypted = any(
             file.path == path and file.content_type == SEALED_TYPE for file in self.request.files
         )
-        self.node.member.roster.facts.file_limit().check(path, size, is_encrypted=is_encrypted)
+        check_file_size(path, size, is_encrypted=is_encrypted)

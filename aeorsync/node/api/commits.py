@@ -350,7 +350,7 @@ def build_change_batch(
     ]
     old = _old_contents(node.repository, [*(change.path for change in deletes), *changed])
     is_confirmed = partial(node.files.arrival_hashes.confirms, caller.owner)
-    sizes = EarlySizeCheck(node, request, old.values())
+    sizes = EarlySizeCheck(request, old.values())
     sizes.check_declared_sizes()
     contents = node.repository.assemble_files(
         plans, KnownHashes(chunks.hashes, old, denied, is_confirmed, sizes.check_assembled_size)

@@ -38,7 +38,6 @@ def test_a_file_in_parts_may_be_larger_than_a_single_request(call, app, monkeypa
 
 def test_parts_that_add_up_to_more_than_the_limit_store_nothing(call, app, monkeypatch):
     app.send_parts("up", {"1": bytes(3000), "2": bytes(2001)})
-    monkeypatch.setattr(limits, "UNANNOUNCED_MAX_FILE", 5000)
     monkeypatch.setattr(limits, "MAX_FILE", 5000)
     assert app.finish("up", "/ada/file").status_code == 413
     assert call.read("/ada/file") is None
@@ -195,7 +194,6 @@ def test_a_part_that_announces_too_much_is_refused(app):
 
 
 def test_the_part_that_passes_the_limit_is_refused_but_a_resent_part_counts_once(app, monkeypatch):
-    monkeypatch.setattr(limits, "UNANNOUNCED_MAX_FILE", 5000)
     monkeypatch.setattr(limits, "MAX_FILE", 5000)
     app.send_parts("up", {"1": bytes(3000)})
     assert app("PUT", f"{UPLOADS}/up/1", bytes(3000)).status_code == 201

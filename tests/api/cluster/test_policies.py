@@ -22,7 +22,6 @@ def call(start: Start) -> NodeClient:
         removed_ids=AsyncMock(return_value={GONE}),
         facts=SimpleNamespace(
             all=lambda: {7: NodeMetadata("desk"), 8: NodeMetadata("nas", zone="attic")},
-            file_limit=None,
         ),
     )
     known = {7: "desk", 8: "nas", GONE: "nas"}

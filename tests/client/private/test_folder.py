@@ -26,7 +26,6 @@ from aeorsync import (
 )
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.private import reads, writes
-from aeorsync.wire import limits
 from tests.support.library.clients import client_of
 from tests.support.library.private_folders import chunks_of, contents, hidden, moment, plant
 from tests.support.loopback.relay import Relay
@@ -393,12 +392,6 @@ def test_put_of_a_file_over_the_limit_names_the_limit(diary, folder, tmp_path):
     with pytest.raises(TooLargeError) as caught:
         diary.put(f"{folder}/image", tmp_path / "image")
     assert_mentions(caught.value.message, "100 GiB")
-
-
-def test_put_stores_a_file_that_only_older_nodes_would_refuse(diary, folder, monkeypatch):
-    monkeypatch.setattr(limits, "UNANNOUNCED_MAX_FILE", len(LONG) - 1)
-    diary.put(f"{folder}/long", io.BytesIO(LONG))
-    assert diary.read(f"{folder}/long") == LONG
 
 
 async def test_a_commit_keeps_the_ids_of_a_large_file_packed(node, diary, monkeypatch):

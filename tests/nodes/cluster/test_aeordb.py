@@ -308,7 +308,7 @@ def test_a_file_too_large_for_aeordb_is_omitted_and_listed_until_it_is_gone(
     def attention() -> list[dict[str, str]]:
         return list(two.ours.get("/attention")["items"])
 
-    lower_limit = "from aeorsync.wire import limits; limits.UNANNOUNCED_MAX_FILE = 1000"
+    lower_limit = "from aeorsync.wire import limits; limits.MAX_AEORDB_FILE = 1000"
     with joined(tmp_path, **patched(lower_limit)) as two:
         two.put("/grown", b"small")
         two.settle()

@@ -75,7 +75,7 @@ from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.runtime.resources import release_memory
 from aeorsync.system import files
 from aeorsync.wire.clones import MIN_PIECE_BYTES
-from aeorsync.wire.file_limit import check_chunk_count, may_exceed_limit
+from aeorsync.wire.file_limit import check_chunk_count, check_file_size
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import MIB
 
@@ -228,16 +228,14 @@ class LargeUpload:
         self.context.request_sizer.record_request(size, began)
         self.context.stats.bytes_sent += size
 
-    async def _check_size(self) -> None:
+    def _check_size(self) -> None:
         """Raise `TooLargeError` if the file is new content that the server would refuse."""
-        if not may_exceed_limit(self.size):
-            return
         synced, content = self.step.synced, self.step.content
         if synced is not None and content is None and synced.fingerprint.size == self.size:
             return  # only reading it shows whether it has changed
         if synced is not None and content is not None and content.hash == synced.content:
             return
-        (await self.context.server.blob_config()).file_limit.check(None, self.size)
+        check_file_size(None, self.size)
 
     def _check_chunk_count(self) -> None:
         if self.step.content is not None:
@@ -245,14 +243,14 @@ class LargeUpload:
 
     async def _find_missing_chunks(self) -> Iterator[ChunkRange]:
         """Read the file if that was not done, and return the chunks that the server lacks."""
-        await self._check_size()
+        self._check_size()
         if self.step.is_unread:
             may_grow = self.context.keeps_changing(self.path)
             content = await blocking.run(
                 hash_edited_file, self.context.root, self.step, may_grow=may_grow
             )
             self.step = self.step.with_content(content)
-            await self._check_size()
+            self._check_size()
         self._check_chunk_count()
         chunks, unsynced = await blocking.run(self._compare_with_synced)
         missing = array("I")
@@ -317,7 +315,7 @@ class NewFileUpload(LargeUpload):
             if 0 < before == self.size:
                 return False
             if not before:
-                await self._check_size()
+                self._check_size()
             window = await blocking.run(self._read_next_chunks)
             size = self._bytes_read - before
             await self._retention.renew_when_due(

@@ -57,7 +57,7 @@ from aeorsync.node.storage.tree.views import View
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.redact import redact
-from aeorsync.wire.limits import MAX_CHUNK, MAX_FILE_CHUNKS, MIB, UNANNOUNCED_MAX_FILE
+from aeorsync.wire.limits import MAX_AEORDB_FILE, MAX_CHUNK, MAX_FILE_CHUNKS, MIB
 
 MAX_BATCH_PATHS: Final = 500
 """The maximum number of paths in a batch."""
@@ -459,9 +459,9 @@ def _is_deferred(context: AeordbContext, key: bytes, sent: Sequence[SentState]) 
 
 
 def _to_file_chunks(item: AeordbFile) -> _FileChunks:
-    if item.size > UNANNOUNCED_MAX_FILE or len(item.chunk_hashes) > MAX_FILE_CHUNKS:
+    if item.size > MAX_AEORDB_FILE or len(item.chunk_hashes) > MAX_FILE_CHUNKS:
         raise BadRequestError(
-            f"the file is larger than {UNANNOUNCED_MAX_FILE} bytes, or in too many chunks"
+            f"the file is larger than {MAX_AEORDB_FILE} bytes, or in too many chunks"
         )
     return _FileChunks([parse_hash(text) for text in item.chunk_hashes], item.size)
 

@@ -20,7 +20,8 @@ from aeorsync.errors import DiskFullError, NotFoundError
 from aeorsync.node.api.state.node import Caller, Node
 from aeorsync.node.api.web.problems import MethodError
 from aeorsync.node.storage.store.local_records import LocalRecordMap, msgpack_encoding
-from aeorsync.wire.file_limit import may_exceed_limit
+from aeorsync.wire import limits
+from aeorsync.wire.file_limit import check_file_size
 from aeorsync.wire.limits import MAX_FILE
 
 LIFETIME_MS: Final = 23 * 3_600_000
@@ -76,7 +77,6 @@ class PartedUpload:
 
     def __init__(self, node: Node, caller: Caller, upload_id: str) -> None:
         self._store, self._account = node.repository, caller.quota_account
-        self._file_limit = node.member.roster.facts.file_limit
         self._now_ms = node.wall.now_ms()
         shared = node.feature_state(_SharedState)
         self._lock, self._checksums = shared.lock, shared.checksums
@@ -85,7 +85,7 @@ class PartedUpload:
 
     def begin(self, total: int | None) -> None:
         """Start the upload, and remove those that have expired."""
-        self._file_limit().check(None, total or 0)
+        check_file_size(None, total or 0)
         with self._lock:
             for name, upload in _UPLOADS.all(self._store).items():
                 if self._has_expired(upload):
@@ -105,8 +105,7 @@ class PartedUpload:
             upload = self._require_upload()
             if upload.sent_parts >= MAX_PARTS:
                 raise DiskFullError(f"an upload may have at most {MAX_PARTS} parts")
-            if total is not None and may_exceed_limit(total):
-                self._file_limit().check(None, total)
+            check_file_size(None, total or 0)
             self._check_running_total(upload, name, size)
             self._require_space(size, upload.sent_bytes)
             sent = replace(
@@ -173,12 +172,11 @@ class PartedUpload:
     def _check_running_total(self, upload: _Upload, name: str, size: int) -> None:
         """Raise `TooLargeError` if a part would take the file over the limit."""
         at_most = upload.sent_bytes + size  # counts a part each time that it was sent
-        if not may_exceed_limit(at_most):
-            return
-        limit = self._file_limit()
-        if at_most > limit.max_bytes:
+        if at_most > limits.MAX_FILE:
             parts = self._parts.all(self._store)
-            limit.check(None, size + sum(parts[other].size for other in parts if other != name))
+            check_file_size(
+                None, size + sum(parts[other].size for other in parts if other != name)
+            )
 
     def _require_space(self, size: int, sent_bytes: int = 0) -> None:
         """Raise `DiskFullError` unless an upload that has ``sent_bytes`` may grow by ``size``."""

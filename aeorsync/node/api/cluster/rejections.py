@@ -65,6 +65,6 @@ def _explain_omission(name: str, paths: Sequence[str]) -> str:
         names += f" and {len(paths) - _MAX_NAMED_FILES} more"
     return (
         f"The AeorDB node {name} does not get files of over "
-        f"{format_limit(limits.UNANNOUNCED_MAX_FILE)}: {names}. It keeps any earlier version that "
+        f"{format_limit(limits.MAX_AEORDB_FILE)}: {names}. It keeps any earlier version that "
         "it has. If it needs such a file, split the file into smaller ones."
     )

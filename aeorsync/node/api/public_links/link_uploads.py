@@ -74,7 +74,7 @@ from aeorsync.node.storage.commit.path_state import is_file_or_symlink
 from aeorsync.node.storage.tree.private_folders import private_root, private_root_at
 from aeorsync.node.storage.tree.views import View
 from aeorsync.runtime import blocking
-from aeorsync.wire.file_limit import FileLimit, may_exceed_limit
+from aeorsync.wire.file_limit import check_file_size
 from aeorsync.wire.headers import parse_mtime
 from aeorsync.wire.limits import MIB
 
@@ -137,8 +137,7 @@ async def upload_part(call: Call) -> Json[HandedIn]:
     upload_id = query.text("upload")
     size, offset = query.integer("size", 1) or 0, query.integer("offset", 0) or 0
     check_link_limits(link_visit.link, before + LinkUsage(handed_in=1, size=size))
-    if may_exceed_limit(size):
-        await blocking.run(_check_file_size, call, size)
+    check_file_size(None, size)
     # The part is received whole first, so a broken connection leaves the upload as it was.
     part = await UploadBody(call, call.headers()).read_head(PART_SIZE)
     if not (upload_id and part) or len(part) != min(PART_SIZE, size - offset):
@@ -216,11 +215,6 @@ async def _commit_upload(
     return reply
 
 
-def _check_file_size(call: Call, size: int) -> None:
-    """Refuse a file over the limit without a path, a node or advice for its owner. Blocking."""
-    FileLimit(call.node.member.roster.facts.file_limit().max_bytes).check(None, size)
-
-
 class _MeteredBody(UploadBody):
     """An upload body that is rejected as soon as it exceeds the link's quota."""
 
@@ -266,7 +260,7 @@ class _AddFileOperation:
         path = self.path = paths.parse(_unused_path(draft, path, name))
         require_create(draft, path, link_visit.call.caller.access)
         file = self._file()
-        _check_file_size(link_visit.call, file.content.size)
+        check_file_size(None, file.content.size)  # the writer's refusal would name the path
         put_file(draft, path, file)
         node, size = link_visit.call.node, file.content.size
         use = LinkUsage(handed_in=1, size=size, folders=new_folders, last_used_at=draft.now_ms)

@@ -281,8 +281,7 @@ async def _save_body_to_file(call: Call, path: Path) -> None:
 
 def _import_file(node: Node, path: Path, *, system: bool) -> ImportResult:
     try:
-        limit = node.member.roster.facts.file_limit()
-        return import_archive(node.repository, path, system=system, file_limit=limit)
+        return import_archive(node.repository, path, system=system)
     except BadRequestError as error:
         # The client must not learn the path of the file on this node.
         raise type(error)(error.message.replace(str(path), "the body")) from error

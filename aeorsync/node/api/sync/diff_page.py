@@ -53,7 +53,7 @@ def is_too_large_for_aeordb(entry: Entry | None) -> bool:
     if entry is None:
         return False
     winner = visible_versions(entry).winner
-    return winner.is_live_file and winner.content.size > limits.UNANNOUNCED_MAX_FILE
+    return winner.is_live_file and winner.content.size > limits.MAX_AEORDB_FILE
 
 
 def _unchanged_target(_path: TreePath, target: str) -> str:

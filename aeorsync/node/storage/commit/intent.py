@@ -18,7 +18,6 @@ from aeorsync.errors import ReadOnlyError, StaleError
 from aeorsync.node.storage.commit.draft import Draft
 from aeorsync.node.storage.commit.file_sizes import check_file_sizes
 from aeorsync.node.storage.tree.views import is_system_key
-from aeorsync.wire.file_limit import FileLimit
 
 type WriteCheck = Callable[[TreePath], str | None]
 """Returns the reason why a file may not be changed, or None. Called by the writer thread."""
@@ -77,7 +76,7 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
     stored_response: StoredResponse | None = None  # stored in the same commit
     # Returns whether `write_check` currently treats all files alike, so that one check suffices.
     is_check_uniform: Callable[[], bool] | None = None
-    file_limit: Callable[[], FileLimit] | None = None  # returns the limit on new files
+    limits_file_size: bool = False
 
     def check_edits(self, draft: Draft) -> None:
         """Reject the edits that an operation has just written if they are not permitted.
@@ -97,8 +96,8 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
                     error = ReadOnlyError(reason)
                     error.path = path
                     raise error
-        if self.file_limit is not None:
-            check_file_sizes(draft, self.file_limit)
+        if self.limits_file_size:
+            check_file_sizes(draft)
         if self.observer is not None:
             self.observer.check_edits(draft)
 

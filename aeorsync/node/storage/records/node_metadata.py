@@ -34,9 +34,7 @@ from aeorsync.node.storage.records.members import MEMBERS, Members
 from aeorsync.node.storage.records.record_cache import RecordCache, read_record
 from aeorsync.node.storage.tree.views import Child
 from aeorsync.runtime.log import get_logger
-from aeorsync.wire import limits
 from aeorsync.wire.addresses import MAX_ADDRESSES
-from aeorsync.wire.file_limit import FileLimit
 
 NODES: Final = join(SYSTEM, "nodes")
 _FILE: Final = re.compile(r"([1-9][0-9]{0,18})\.json\Z", re.ASCII)
@@ -65,7 +63,7 @@ class NodeMetadata(msgspec.Struct, frozen=True, omit_defaults=True):
     # The addresses for clients; None until the node has published them.
     published: tuple[PublishedAddress, ...] | None = None
     signed_node_key: bytes = b""  # see `cluster.rotation.pins`
-    max_file_size: int = 0  # the largest file that it accepts; 0 if the node is too old to say
+    max_file_size: int = 0  # only 0.6.0 reads it, and takes 0 for an older node
 
 
 class _MetadataRecord(msgspec.Struct, frozen=True):
@@ -189,17 +187,6 @@ class NodeMetadataStore:
     def names(self) -> Mapping[int, str]:
         """Return the names by node id, unique among members; see `core.labels.unique_names`."""
         return self._current_metadata().names
-
-    def file_limit(self) -> FileLimit:
-        """Return the lowest file limit among the members; see `wire.file_limit`."""
-        known = self._current_metadata()
-        lowest = FileLimit(limits.MAX_FILE)
-        for node_id in sorted(known.stored.members - {self._node_id}):
-            metadata = known.metadata.get(node_id)
-            announced = 0 if metadata is None else metadata.max_file_size
-            if announced < lowest.size:
-                lowest = FileLimit(announced, known.names.get(node_id, str(node_id)))
-        return lowest
 
     def publish(self) -> None:
         """Write this node's record unless it is up to date; durable on return.

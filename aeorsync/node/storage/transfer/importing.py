@@ -28,7 +28,6 @@ from aeorsync.core.private.layout import SEALED_TYPE
 from aeorsync.core.versions import Content, Entry, covers, parse_entry
 from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError, CorruptError, TooLargeError
 from aeorsync.node.storage.content.files import FileReader
-from aeorsync.node.storage.records.node_metadata import NodeMetadataStore
 from aeorsync.node.storage.records.purges import (
     Purge,
     purges_covering,
@@ -43,7 +42,7 @@ from aeorsync.node.storage.transfer.archive import ArchiveReader, ChunkCatalog, 
 from aeorsync.node.storage.tree.views import View, is_system_key
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.redact import format_tree_key
-from aeorsync.wire.file_limit import FileLimit
+from aeorsync.wire.file_limit import check_file_size
 from aeorsync.wire.framing import Kind as Frame
 from aeorsync.wire.framing import parse_chunk
 
@@ -68,12 +67,10 @@ def import_archive(
     *,
     system: bool = False,
     progress: Progress = ignore_progress,
-    file_limit: FileLimit | None = None,
 ) -> ImportResult:
     """Merge the entries of an archive into a repository; durable on return.
 
     With ``system``, API keys and the other records of the system namespace are also imported.
-    Without ``file_limit``, the limit is read from the repository.
 
     Raises `BadRequestError` if the file is not an archive, or is incomplete, altered or invalid.
     Raises `CorruptError` if it needs chunks that neither the archive nor this node has, such as
@@ -88,9 +85,7 @@ def import_archive(
         purges = read_purges(repository, view)
         work = _Import(repository, archive, catalog, system, progress, purges, view)
         found = work.verify()
-        work.verify_new_files(
-            found.header, file_limit or NodeMetadataStore(repository).file_limit()
-        )
+        work.verify_new_files(found.header)
         try:
             work.store_chunks()
             return work.apply(found)
@@ -168,14 +163,14 @@ class _Import:
                     and (rest := without_purged(purges, key, entry, self.before))
                 ]
 
-    def verify_new_files(self, header: Header, file_limit: FileLimit) -> None:
+    def verify_new_files(self, header: Header) -> None:
         """Check the size and content hash of every file that is new to this node."""
         reader = FileReader(_ArchiveChunkSource(self.archive, self.catalog, self.repository))
         with self.repository.view() as view:
             for page in self._iter_entry_pages("reading through"):
                 for key, entry in page:
                     for content in _new_contents(view.entry(key), entry):
-                        _check_size(key, entry, content, file_limit)
+                        _check_size(key, entry, content)
                         try:
                             reader.check_content(content)
                         except CorruptError as error:
@@ -204,10 +199,10 @@ class _Import:
         return ImportResult(found.header, found.entries, found.skipped, changed, conflicts)
 
 
-def _check_size(key: bytes, entry: Entry, content: Content, file_limit: FileLimit) -> None:
+def _check_size(key: bytes, entry: Entry, content: Content) -> None:
     is_encrypted = any(version.media_type == SEALED_TYPE for version in entry.versions)
     try:
-        file_limit.check(None, content.size, is_encrypted=is_encrypted)
+        check_file_size(None, content.size, is_encrypted=is_encrypted)
     except TooLargeError as error:
         raise TooLargeError(f"{format_tree_key(key)}: {error.message}") from error
 
