@@ -46,11 +46,6 @@ _PAUSE_S: Final = 2.0
 _DEADLINE_S: Final = 15.0
 
 
-def is_unsupported_by_node(error: AeorError) -> bool:
-    """Whether an error came from a node that is too old to support invitation codes."""
-    return error.remote_message == "no such endpoint"
-
-
 async def redeem_invitation(
     address: str, code: InvitationCode, guest: Invitee, ca_file: Path | None = None
 ) -> InvitationGrant:

@@ -75,18 +75,10 @@ def test_requests_are_not_retried_if_the_server_never_responded() -> None:
     assert len(server.requests) == 1
 
 
-def test_non_idempotent_request_is_not_retried_without_server_deduplication() -> None:
-    server = Server(httpx.ReadError("reset"), make_response(200, GOOD))
-    with pytest.raises(UnavailableError):
-        second_call(server, "PATCH", {})
-    assert [one.url.path for one in server.requests] == ["/x", "/x", "/blobs/config"]
-
-
-def test_retry_reuses_the_request_id_if_the_server_deduplicates() -> None:
-    config = make_response(200, b'{"remembers":true}')
-    server = Server(httpx.ReadError("reset"), config, make_response(200, b'{"n":1}'))
+def test_retry_reuses_the_request_id() -> None:
+    server = Server(httpx.ReadError("reset"), make_response(200, b'{"n":1}'))
     assert second_call(server, "PATCH", {}) == {"n": 1}
-    first, again = server.requests[1], server.requests[3]
+    first, again = server.requests[1:]
     assert first.headers["idempotency-key"] == again.headers["idempotency-key"]
     assert "x-aeorsync-repeat" not in first.headers
     assert "x-aeorsync-repeat" in again.headers

@@ -4,10 +4,8 @@ from contextlib import closing
 from pathlib import Path
 
 import httpx
-import msgspec
 
 from aeorsync.client import Client
-from aeorsync.client.model import Entry
 from tests.support.library.clients import write
 
 
@@ -37,8 +35,3 @@ def test_events_include_file_modes(client: Client, folder: str, http: httpx.Clie
     with closing(client.events(["entries_created"], folder, last=1)) as events:
         [entry] = next(events).payload["entries"]
     assert (entry["path"], entry["mode"]) == (f"{folder}/a", "640")
-
-
-def test_mode_is_none_if_an_older_server_omits_it() -> None:
-    row = {"path": "/a", "name": "a", "entry_type": 2, "executable": True}
-    assert msgspec.convert(row, Entry).mode is None

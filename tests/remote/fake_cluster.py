@@ -27,7 +27,7 @@ class FakeAddress:
         self.hosts = set()
         self.has_received_key = False
         self.rotations_status, self.rotations_body = 404, b"{}"
-        self.status = self.list_status = 200
+        self.status = 200
         self.list_body = None
         self.dies_on_write = False
         self.writers = []
@@ -52,11 +52,11 @@ class FakeAddress:
                     return self.stop()
                 status, body = self.status, json.dumps({"node": self.node_id}).encode()
                 if first.startswith("GET /addresses"):
-                    status = self.list_status if status == 200 else status
                     body = self.list_body or self.cluster.list_from(self.node_id)
                 if first.startswith("POST /system/rotations"):
                     status, body = self.rotations_status, self.rotations_body
-                writer.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n" % (status, len(body)))
+                writer.write(b"HTTP/1.1 %d X\r\nX-AeorSync-Protocol: 1\r\n" % status)
+                writer.write(b"Content-Length: %d\r\n\r\n" % len(body))
                 writer.write(body)
         return writer.transport.abort()
 

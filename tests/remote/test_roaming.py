@@ -110,17 +110,17 @@ async def test_client_for_one_node_never_sends_a_request_to_a_second_node(fakes)
 
 
 async def test_command_waits_for_its_node_to_restart_although_another_is_available(fakes):
-    async def restart(_error, _is_repeatable):
+    async def restart():
+        await asyncio.sleep(0.3)
         await fakes.add(1, port=named.port)
-        return True
 
     async with fakes:
         named, other = await fakes.add(1), await fakes.add(2)
         client = fakes.client(named, "one")
         await node_of(client)
         named.stop()
-        client._should_retry, client._retry_timeout_s = restart, 60
-        assert await node_of(client) == 1
+        client._retry_timeout_s = 60
+        assert await asyncio.gather(node_of(client), restart()) == [1, None]
         assert other.requests == []
 
 
@@ -164,7 +164,6 @@ async def test_unanswered_write_is_not_repeated_on_another_node(fakes, method):
     async with fakes:
         named, other = await fakes.add(1), await fakes.add(2)
         client = fakes.client(named)
-        client._deduplicates = True
         await node_of(client)
         named.dies_on_write = True
         with pytest.raises(NodeChangedError, match="may have been applied"):
@@ -209,36 +208,12 @@ async def test_unsuitable_node_is_skipped_unless_the_user_named_it(fakes, role):
         assert await node_of(fakes.client(other)) == 2
 
 
-async def test_node_that_is_too_old_to_list_addresses_is_used_only_if_named(fakes):
-    async with fakes:
-        named, old = await fakes.add(1), await fakes.add(2)
-        old.list_status = 404
-        await node_of(fakes.client(named))
-        named.stop()
-        with pytest.raises(UnavailableError):
-            await node_of(fakes.client(named))
-        assert await node_of(fakes.client(old)) == 2
-
-
-async def test_client_returns_from_an_older_node_at_a_tried_address(fakes):
-    """An older node allows a device's key nothing, so a client that stayed would never sync."""
-    async with fakes:
-        named, old = await fakes.add(1), await fakes.add(2)
-        old.list_status = 404
-        assert await node_of(fakes.client(named)) == 1
-        fakes.cache.remember(old.url)
-        named.stop()
-        assert await node_of(fakes.client(named)) == 2
-        await fakes.add(1, port=named.port, publish=False)
-        assert await node_of(fakes.client(named)) == 1
-
-
 async def test_client_leaves_a_node_that_is_leaving_the_cluster(fakes):
     async with fakes:
         named, _ = await fakes.add(1), await fakes.add(2)
         client = fakes.client(named, "one", may_restart=True)
         await node_of(client)
-        assert await client._connection.refresh_addresses()
+        await client._connection.refresh_addresses()
         fakes.roles[1] = "leaving"
         with pytest.raises(NodeChangedError):
             await client._connection.refresh_addresses()

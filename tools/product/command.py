@@ -93,9 +93,6 @@ def _options() -> argparse.Namespace:
         action="store_true",
         help="run the model of renames, shares and restores instead",
     )
-    parser.add_argument(
-        "--released", type=Path, metavar="DIR", help="with --items: the source of an older version"
-    )
     parser.add_argument("--no-shrink", action="store_true", help="do not shrink failing scripts")
     return parser.parse_args()
 
@@ -122,11 +119,9 @@ def _random_seed() -> int:
     return FIRST_MOUNT_SEED + offset
 
 
-def _run_item_seeds(
-    base: Path, pool: ThreadPoolExecutor, seeds: range, released: Path | None
-) -> int:
+def _run_item_seeds(base: Path, pool: ThreadPoolExecutor, seeds: range) -> int:
     def run(seed: int) -> items.ItemsResult:
-        return items.run_items(base / str(seed), seed, released=released)
+        return items.run_items(base / str(seed), seed)
 
     pairs, shares, failed = set[tuple[str, str]](), Counter[str](), 0
     questions = Counter[str]()
@@ -158,9 +153,7 @@ def main() -> int:
         ThreadPoolExecutor(options.jobs) as pool,
     ):
         if options.items:
-            return _run_item_seeds(
-                base, pool, range(first, first + options.runs), options.released
-            )
+            return _run_item_seeds(base, pool, range(first, first + options.runs))
 
         def run(seed: int) -> RunResult:
             if options.script:

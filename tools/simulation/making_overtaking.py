@@ -57,10 +57,11 @@ class _Maker:
     def make(self, *, is_first_sync: bool) -> list[Step]:
         """Return all steps."""
         chance = self._chance
-        steps: list[Step] = [("old", at) for at in range(self._nodes) if chance.random() < 0.1]
+        for _ in range(self._nodes):
+            chance.random()  # without these draws, each seed would get another schedule
         is_behind_nat = chance.random() < 0.4
         ties = self._ties(is_behind_nat=is_behind_nat)
-        steps += [("behind nat", 0)] if is_behind_nat else []
+        steps: list[Step] = [("behind nat", 0)] if is_behind_nat else []
         for _ in range(chance.randint(3, 7)):
             steps += self._write()
         for _ in range(chance.randint(1, 3)):

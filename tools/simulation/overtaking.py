@@ -36,7 +36,6 @@ from tools.simulation.history import BrokenError, Known, require
 from tools.simulation.live import KEY, Live, address
 from tools.simulation.mechanisms import Transfers, watch_transfers
 from tools.simulation.nodes import Node
-from tools.simulation.old_nodes import use_old_nodes
 from tools.simulation.readers import Leak, Readers
 from tools.simulation.small import Schedule, Step, StepRun
 from tools.simulation.whole import WHOLE, Whole
@@ -109,7 +108,6 @@ class Overtaken(Whole):
         readers: The check of what keys can read.
         people: The readers, by the number that the schedule gives them.
         level: The consistency level that the requests of the current step ask for.
-        old_nodes: The ids of the nodes that know no overtaking.
     """
 
     def __init__(self, schedule: Schedule, loop: Loop, chance: Random) -> None:
@@ -118,12 +116,11 @@ class Overtaken(Whole):
         self.readers = Readers(self.origin)
         self.people: dict[int, Reader] = {}
         self.level: str | None = None
-        self.old_nodes: set[int] = set()
         self._transfers = Transfers()
         self._other_leaks: list[BrokenError] = []
 
     async def run(self, steps: dict[str, StepRun]) -> None:
-        with use_old_nodes(self.old_nodes, self.fail), watch_transfers(self._transfers):
+        with watch_transfers(self._transfers):
             await super().run(steps)
         if self._other_leaks:
             raise self._other_leaks[0]
@@ -251,12 +248,6 @@ def _rules(path: str, flags: str) -> list[dict[str, str]]:
 async def _behind_nat(run: Overtaken, at: int) -> None:
     """From now on, a node accepts no connections."""
     run.network.behind_nat.add(run.node(at).id)
-
-
-@step("old", WHOLE)
-async def _old(run: Overtaken, at: int) -> None:
-    """From now on, a node behaves like a release without overtaking; see `old_nodes`."""
-    run.old_nodes.add(run.node(at).id)
 
 
 # Files

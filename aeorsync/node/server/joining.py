@@ -165,9 +165,6 @@ class Joiner:
                 return await self._invite_standalone_node(
                     remote, node_id, request, is_host=is_host
                 )
-            if may_invite and not is_alone:  # an AeorDB node
-                text = f"{address} cannot join while it is running; start it with --join"
-                raise BadRequestError(f"{text}; nothing was changed")
             merge = request.merge or (is_host and is_alone)
             join_settings = replace(self.settings, join=address, join_token=token, merge=merge)
             return await self._join_remote_cluster(join_settings, dial, remote, request)

@@ -186,7 +186,10 @@ def test_a_download_without_progress_eventually_fails() -> None:
     assert 10 < len(server.asked) < 50
 
 
-HEAD = b"HTTP/1.1 200 OK\r\nX-AeorDB-Type: file\r\nX-AeorDB-Size: 6\r\nContent-Length: 6\r\n\r\n"
+HEAD = (
+    b"HTTP/1.1 200 OK\r\nX-AeorSync-Protocol: 1\r\n"
+    b"X-AeorDB-Type: file\r\nX-AeorDB-Size: 6\r\nContent-Length: 6\r\n\r\n"
+)
 
 
 async def test_a_range_is_correct_if_a_proxy_sends_the_whole_file() -> None:

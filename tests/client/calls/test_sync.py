@@ -4,7 +4,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
-from msgspec.structs import replace
 
 from aeorsync.client import Client
 from aeorsync.client.calls.sync import MIN_PACKED_CHUNKS
@@ -59,7 +58,7 @@ def sent(monkeypatch: pytest.MonkeyPatch) -> list[Request]:
 
 
 @pytest.mark.parametrize("packs", [True, False])
-def test_large_files_use_packed_chunk_ids_if_the_server_supports_them(
+def test_large_files_are_checked_and_committed_with_packed_chunk_ids(
     node: NodeProcess, folder: str, sent: list[Request], *, packs: bool
 ) -> None:
     bodies = [seeded_bytes(1_100) for _ in range(MIN_PACKED_CHUNKS)]
@@ -69,8 +68,6 @@ def test_large_files_use_packed_chunk_ids_if_the_server_supports_them(
 
     async def main() -> None:
         async with client_of(node) as client:
-            if not packs:
-                client._config = replace(await client.blob_config(), packed=False)
             await client.send_chunks(chunks)
             assert await client.check([*ids, chunk_id(b"no")]) == {chunk_id(b"no")}
             names = [name.hex() for name in ids]
@@ -84,7 +81,7 @@ def test_large_files_use_packed_chunk_ids_if_the_server_supports_them(
     run(main())
     asked = [one.body for one in sent if one.path in {"/blobs/check", "/blobs/commit"}]
     size = sum(len(body) for body in asked if isinstance(body, bytes))
-    assert (size < 2.2 * 32 * MIN_PACKED_CHUNKS) == packs
+    assert size < 2.2 * 32 * MIN_PACKED_CHUNKS
 
 
 @pytest.mark.parametrize("count", [1, 8, 40])

@@ -63,28 +63,6 @@ def test_unchanged_entries_are_listed_once_despite_concurrent_deletions(
     assert [entry.name for entry in client.list(folder, after="10-stays")][-2:] == stay[-2:]
 
 
-@pytest.mark.parametrize("depth", [0, -1])
-def test_an_older_server_is_paged_by_offset(
-    client: Client, full: str, monkeypatch: pytest.MonkeyPatch, depth: int
-) -> None:
-    def told(after: str | None) -> list[str]:
-        return [entry.path for entry in client.list(full, depth=depth, after=after)]
-
-    places = (None, "", "a.txt", "sub/deep", "z")
-    as_now = [told(after) for after in places]
-    ask = trees.TreeCalls._fetch_page
-
-    async def asked(
-        self: trees.TreeCalls, path: str, query: trees.Query, _consistency: None = None
-    ) -> trees.Page:
-        known = {name: value for name, value in query.items() if name != "after"}
-        return await ask(self, path, known)
-
-    monkeypatch.setattr(trees.TreeCalls, "_fetch_page", asked)
-    monkeypatch.setattr(trees, "MAX_OFFSET_PAGE_ROWS", 2)
-    assert [told(after) for after in places] == as_now
-
-
 def test_listing_can_be_closed_early(node: NodeProcess, client: Client, full: str) -> None:
     async def look() -> list[str]:
         async with AsyncClient(node.url, node.key) as other:

@@ -16,7 +16,7 @@ from tests.support.timing.loops import run
 KEY = SigningKey(bytes(range(32)))
 API_KEY = "aeor_k_" + "a" * 16 + "_" + "b" * 64
 US = JoiningNode(7, "http://me:6830", "me")
-NO_CLOCK = httpx.ConnectError("gone")
+CLOCK = b'{"t0":0,"t1":0,"t2":0,"node_id":5,"database":1,"version":"0.6.0"}'
 
 
 class Cluster:
@@ -32,7 +32,7 @@ class Cluster:
     def _answer(self, request: httpx.Request) -> httpx.Response:
         self.requests.append(request)
         name = request.url.path.rpartition("/")[2]
-        reply = self.replies.get(name, NO_CLOCK) if name == "clock" else self.replies[name]
+        reply = {"clock": make_response(200, CLOCK), **self.replies}[name]
         if isinstance(reply, Exception):
             raise reply
         return reply
@@ -46,7 +46,7 @@ def test_api_key_is_exchanged_for_a_token_and_then_for_the_signing_key() -> None
     cluster = Cluster(token=make_response(200, b'{"token":"t"}'), join=join_response())
     result = run(join("http://A:6830/", API_KEY, US, cluster.dial))
     assert (result.signing_key, result.responding_node_id) == (KEY, 5)
-    token, asked, _ = cluster.requests
+    token, _, asked = cluster.requests
     assert str(token.url) == "http://a:6830/auth/token"
     assert "Authorization" not in token.headers
     assert msgspec.json.decode(token.content) == {"api_key": API_KEY}
@@ -130,7 +130,9 @@ def test_join_without_a_connection_does_not_say_that_it_may_count(error: Excepti
 def test_join_whose_second_attempt_is_refused_may_have_been_granted() -> None:
     errors = [httpx.ReadError("reset"), httpx.ConnectError("refused")]
 
-    def fail(_: httpx.Request) -> httpx.Response:
+    def fail(request: httpx.Request) -> httpx.Response:
+        if request.url.path == "/sync/clock":
+            return make_response(200, CLOCK)
         raise errors.pop(0)
 
     def dial(address: str, mint: TokenFactory | None) -> PeerClient:

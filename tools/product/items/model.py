@@ -73,8 +73,8 @@ class ItemModel:
     Attributes:
         ended: The contents that someone has replaced or deleted.
         deleted: The items that were ever deleted, or merged with another one of their name.
-        copied: The files that arrived as copies which their own denials do not cover: from an
-            older client, or with another file under the old name (``docs/reference/promises.md``).
+        copied: The files that arrived as copies which their own denials do not cover, with another
+            file under the old name (``docs/reference/promises.md``).
         backups: The contents that a program has kept as a backup while saving.
         is_disrupted: Whether nodes were separated or restored since all last synced.
     """

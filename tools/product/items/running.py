@@ -1,8 +1,8 @@
 """Runs random renames, name reuse, shares and restores against real nodes, and the `model`.
 
 Two laptops act on their own disks and sync when they like, so their work crosses. The console acts
-on a node. A laptop of a released version, if there is one, syncs before and after each action. The
-second node is then of that version too, and this laptop uses it.
+on a node.
+
 After every change on a node, each link, guest, person and denied key tries to read everything.
 When all have synced, the owner denies the new path of each denied item that has vanished, and
 resumes its reader. Each key then also reads the history of every path that was ever used.
@@ -13,8 +13,6 @@ import itertools
 import os
 import random
 import shutil
-import subprocess
-import sys
 import time
 import traceback
 import zipfile
@@ -39,7 +37,7 @@ from tests.support.api.public_links import CURL
 from tests.support.commands.machines import accept
 from tests.support.folders.synced_folders import SyncedFolder
 from tests.support.nodes.idle import await_idle
-from tests.support.nodes.processes import NodeProcess, await_peer_connections, pair, pause
+from tests.support.nodes.processes import NodeProcess, pair, pause
 from tools.product import suspensions
 from tools.product.items.model import (
     BACKUP,
@@ -58,7 +56,6 @@ FEATURES: Final = (
     *("edit", "create", "rename", "move", "archive", "delete", "link", "guest", "denial"),
     *("person", "unshare", "swap", "save with backup", "lookalike", "release", "refill"),
     *("root rename", "restore", "backup", "partition", "lagging node"),
-    *("released client", "released node"),
 )
 _WEIGHTS: Final = {
     "edit": 4,
@@ -95,36 +92,20 @@ class ItemsResult:
     questions: Counter[str] = field(default_factory=Counter)
 
 
-class _ReleasedNode(NodeProcess):
-    """A peer that runs the source of an earlier version, which has no probe for `await_idle`."""
-
-    module = "aeorsync"
-
-    def __init__(self, data: Path, source: Path, first: NodeProcess) -> None:
-        self.source = source
-        super().__init__(data, *first.join_flags, PYTHONPATH=str(source))
-        self.key = first.key
-
-
-def run_items(
-    base: Path, seed: int, length: int = LENGTH, released: Path | None = None
-) -> ItemsResult:
-    """Run one seed. ``released`` is the source tree of an earlier version."""
+def run_items(base: Path, seed: int, length: int = LENGTH) -> ItemsResult:
+    """Run one seed."""
     rng, result = random.Random(seed), ItemsResult()
     with ExitStack() as stack:
         base.mkdir(parents=True)
         stack.callback(shutil.rmtree, base)
         is_pair = rng.random() < 0.35
-        released = released if rng.random() < 0.25 else None
-        if is_pair and released is None:
+        rng.random()  # without this draw, each seed would get another script
+        if is_pair:
             nodes = list(stack.enter_context(pair(base)))
         else:
             nodes = [stack.enter_context(NodeProcess(base / "node"))]
-            if is_pair and released is not None:
-                nodes.append(stack.enter_context(_ReleasedNode(base / "peer", released, nodes[0])))
-                await_peer_connections(*nodes)
         try:
-            _Run(base, nodes, rng, result, released, stack).run(length)
+            _Run(base, nodes, rng, result, stack).run(length)
         except InvariantError as error:
             result.kind, result.failure = error.kind, str(error)
         except Exception as error:  # noqa: BLE001 - it is reported with the steps that led to it
@@ -145,20 +126,15 @@ class _Run:
         nodes: list[NodeProcess],
         rng: random.Random,
         result: ItemsResult,
-        released: Path | None,
         stack: ExitStack,
     ) -> None:
         self.base, self.nodes, self.rng, self.result = base, nodes, rng, result
-        self.released = released
-        self.current = [node for node in nodes if not isinstance(node, _ReleasedNode)]
-        self.has_released_node_moved = False
-        self.has_released_client_swapped = False
         self.model, self.top, self.numbers = ItemModel(), "/docs", itertools.count(100)
         self.http = stack.enter_context(httpx.Client(trust_env=False, verify=False))  # noqa: S501
         options = Options(max_delete=_NO_LIMIT)
         self.laptops = {
             "ada": SyncedFolder(base / "ada", nodes[0], self.top, options),
-            "bob": SyncedFolder(base / "bob", self.current[-1], self.top, options),
+            "bob": SyncedFolder(base / "bob", self.nodes[-1], self.top, options),
         }
         deselecting = Options(max_delete=_NO_LIMIT, exclude=("/a/b/",))
         self.cy = SyncedFolder(base / "cy", nodes[0], self.top, deselecting)
@@ -288,12 +264,6 @@ class _Run:
     def _move(self, who: str, items: list[str], path: str, to: str) -> None:
         self._log(f"{who} moves {'+'.join(items)} from {path} to {to}")
         parent = self._parent_item(who, to)
-        if who == "old":  # it uploads conflict copies as new files
-            self.has_released_node_moved = True
-            inside = {at: text for at, text in self._files(who).items() if at.startswith(path)}
-            self.model.copied |= {
-                item_of(text) for at, text in inside.items() if "(conflict" in at
-            }
         if who == "console":
             if items[0].startswith("F"):  # it moves all sides of a conflict
                 items = sorted(set(map(item_of, self._versions_at(path))))
@@ -328,14 +298,11 @@ class _Run:
         return self.rng.choice(free) if free else None
 
     def _act(self) -> None:
-        is_released = self.released is not None and not self.is_partitioned
-        who = self.rng.choice(["ada", "ada", "bob", "bob", "console", *["old"] * is_released])
-        if who == "old":
-            self._sync(who)
+        who = self.rng.choice(["ada", "ada", "bob", "bob", "console"])
         feature = self.rng.choices(list(_WEIGHTS), list(_WEIGHTS.values()))[0]
         self._change(who, feature)
         self.features.add(feature)
-        if who == "old" or (who != "console" and self.rng.random() < 0.4):
+        if who != "console" and self.rng.random() < 0.4:
             self._sync(who)
         elif who == "console":
             self._check_audiences()
@@ -405,10 +372,6 @@ class _Run:
             self._move(who, entries[path], path, spare)
             self._move(who, entries[other], other, path)
             self._move(who, entries[path], spare, other)
-            # Clients before 0.4.0 upload directories that swap names as new ones. Links to them
-            # are suspended, and a deselected one is selected again.
-            if who == "old" and kind == "D":
-                self.has_released_client_swapped = True
 
     def _save_with_backup(self, who: str, path: str) -> None:
         """Save as ``sed -i.old`` does."""
@@ -464,40 +427,29 @@ class _Run:
 
     # Syncing
 
-    def _await_nodes(self) -> None:
-        if self.nodes != self.current and not self.is_partitioned:
-            for node in self.nodes:
-                self._request(node, node.key, "POST", "/sync/trigger?force_activate=true")
-        await_idle(*self.current)
-
     def _sync(self, who: str) -> int:
         """Sync a laptop, and return how many changes that made."""
-        if who == "old":
+        laptop = self.laptops.get(who, self.cy)
+        drafts = self._drafts_on_disk(who)
+        if drafts:
+            renamed = (item for item, action in self.unsent[who] if action == "renamed")
+            self.renamed_among_saves.update(item for item in renamed if item.startswith("F"))
+        outcome = laptop.sync()
+        if not outcome.failures:
             self.unsent.pop(who, None)
-            self._sync_released()
-            changes = 0
-        else:
-            laptop = self.laptops.get(who, self.cy)
-            drafts = self._drafts_on_disk(who)
-            if drafts:
-                renamed = (item for item, action in self.unsent[who] if action == "renamed")
-                self.renamed_among_saves.update(item for item in renamed if item.startswith("F"))
-            outcome = laptop.sync()
-            if not outcome.failures:
-                self.unsent.pop(who, None)
-            changes, problems = outcome.changes, {p.path: p.why for p in outcome.failures}
-            self._log(f"{who} syncs: {changes} changes {problems or ''}")
-            expected = {ProblemReason.WITHHELD, *[ProblemReason.UNHEARD] * self.is_partitioned}
-            harmless = ["not reached this node"]
-            if ProblemReason.WITHHELD in problems.values():
-                harmless.append("is not synced while")  # it depends on the withheld move
-            reasons = {
-                p.why for p in outcome.failures if not any(text in p.message for text in harmless)
-            }
-            if who != "cy" and reasons - expected:
-                raise InvariantError("convergence", "a problem", f"{who}: {outcome.failures}")
-            self._check_sent(who, drafts)
-        if changes or who == "old":
+        changes, problems = outcome.changes, {p.path: p.why for p in outcome.failures}
+        self._log(f"{who} syncs: {changes} changes {problems or ''}")
+        expected = {ProblemReason.WITHHELD, *[ProblemReason.UNHEARD] * self.is_partitioned}
+        harmless = ["not reached this node"]
+        if ProblemReason.WITHHELD in problems.values():
+            harmless.append("is not synced while")  # it depends on the withheld move
+        reasons = {
+            p.why for p in outcome.failures if not any(text in p.message for text in harmless)
+        }
+        if who != "cy" and reasons - expected:
+            raise InvariantError("convergence", "a problem", f"{who}: {outcome.failures}")
+        self._check_sent(who, drafts)
+        if changes:
             self._check_audiences()
         return changes
 
@@ -525,30 +477,12 @@ class _Run:
                 release_withheld(ledger, path)
         return len(paths)
 
-    def _sync_released(self) -> None:
-        node, home = self.nodes[-1], self.base / "old"
-        self._await_nodes()
-        (home / "folder").mkdir(parents=True, exist_ok=True)
-        command = [sys.executable, "-m", "aeorsync", "sync", home / "folder", node.url + self.top]
-        variables = {"PATH": os.environ["PATH"], "HOME": str(home), "AEORSYNC_KEY": node.key}
-        done = subprocess.run(
-            [*command, "--max-delete", "100%"],
-            cwd=self.released,
-            env=variables,
-            capture_output=True,
-            check=False,
-        )
-        self._log(f"old syncs: exit code {done.returncode}", "released client")
-        self._await_nodes()
-        if done.returncode not in {0, 30}:
-            raise InvariantError("convergence", "the released client", str(done.stderr[-300:]))
-
     def _settle(self) -> None:
         """Let everybody sync until nothing changes, and compare the result with the model."""
         if self.is_partitioned:
             self._separate_nodes()
         for _ in range(7):
-            self._await_nodes()
+            await_idle(*self.nodes)
             changes = sum(map(self._sync, (*self.laptops, "cy")))
             if not changes + sum(map(self._release_moves, self.laptops)):
                 break
@@ -569,8 +503,7 @@ class _Run:
             places = directory_items(files).items()
             inside = tuple(f"{path}/" for path, items in places if deselection.item in items)
             deselection.allowed |= {files[path] for path in files if not path.startswith(inside)}
-        may_be_copy = self.was_partitioned or self.has_released_client_swapped
-        if deselection.item not in self.model.deleted and not may_be_copy:
+        if deselection.item not in self.model.deleted and not self.was_partitioned:
             self.model.check_seen(deselection, self._files("cy").values(), "on its disk")
             self._check_selected(files)
         self.was_disrupted |= self.model.is_disrupted
@@ -591,8 +524,8 @@ class _Run:
 
     def _check_histories(self, files: dict[str, str]) -> None:
         """Check that each file has its past, and that no key reads more of it than it may."""
-        # Separated, restored and older nodes keep copies, which have no past.
-        has_all_moves = not (self.was_disrupted or self.has_released_node_moved)
+        # Separated and restored nodes keep copies, which have no past.
+        has_all_moves = not self.was_disrupted
         used = {path for path, _ in self.stored}
         for audience, key in self.secrets.items():
             if audience.kind != "link" and (audience.is_share or has_all_moves):
@@ -671,12 +604,12 @@ class _Run:
         if audience is None or self.is_partitioned:
             return
         self._log(f"the console stops sharing {audience.item}", "unshare")
-        self._await_nodes()
+        await_idle(*self.nodes)
         for share in self._console("GET", "/auth/shares").json()["items"]:
             if share["person"] == self.people[audience]:
                 query = {"path": share["path"], "person": share["person"]}
                 self._console("DELETE", "/auth/shares", params=query)
-        self._await_nodes()
+        await_idle(*self.nodes)
         if seen := [text for node in self.nodes for text in self._visit(node, audience)]:
             raise InvariantError("secrecy", "an ended share", f"{audience.item} shows {seen}")
         del self.secrets[audience]
@@ -699,16 +632,12 @@ class _Run:
 
     def _check_audiences(self) -> None:
         if len(self.nodes) > 1 and not self.is_partitioned:
-            self._await_nodes()
+            await_idle(*self.nodes)
         self.stored.update(self._list(self.nodes[0], self.nodes[0].key))
         for audience, (number, node) in itertools.product(self.secrets, enumerate(self.nodes, 1)):
-            if node not in self.current:
-                if self._is_beyond_released_node(audience):
-                    continue
-                self.features.add("released node")
             seen = self._visit(node, audience)
             self.model.check_seen(audience, seen, f"on node {number}")
-            if seen and node in self.current and audience in self.people:
+            if seen and audience in self.people:
                 self._check_is_listed(node, audience)
 
     def _check_is_listed(self, node: NodeProcess, audience: Audience) -> None:
@@ -717,13 +646,6 @@ class _Run:
             reply = self._request(node, node.key, "GET", f"/auth/access?path={path}").json()
             if self.people[audience] not in {item["username"] for item in reply["items"]}:
                 raise InvariantError("truth", "a reader is not listed", path)
-
-    def _is_beyond_released_node(self, audience: Audience) -> bool:
-        """Whether a limit of older nodes applies: they suspend nothing, and store no moves."""
-        is_uncertain = audience.item in self.model.deleted or audience in self.excused
-        return audience.kind in {"guest", "denial"} and (
-            self.has_released_node_moved or is_uncertain
-        )
 
     def _resume_denied_readers(self, files: dict[str, str]) -> None:
         """Answer each suspension as a careful owner, who denies only what the node shows."""
@@ -774,7 +696,7 @@ class _Run:
     # Time and nodes
 
     def _rename_root(self) -> None:
-        if self.released is None and not self.is_partitioned:
+        if not self.is_partitioned:
             to = f"/docs{next(self.numbers)}"
             self._log(f"the console moves {self.top} to {to}", "root rename")
             self._console("PATCH", f"/files{self.top}", json={"to": to})
@@ -783,8 +705,6 @@ class _Run:
 
     def _refill_root(self) -> None:
         """Archive the synced folder itself. Each laptop must ask, and is told to follow."""
-        if self.released is not None:
-            return
         self._settle()
         self._change("ada", "edit")
         former = self.top
@@ -793,7 +713,7 @@ class _Run:
         self._log(f"the console makes a new {former}", "refill")
         self.texts[content_hash(_REFILL.encode()).hex()] = _REFILL
         self._console("PUT", f"/files{former}/next", content=_REFILL)
-        self._await_nodes()
+        await_idle(*self.nodes)
         for laptop in (*self.laptops.values(), self.cy):
             with suppress(PathMovedError):
                 laptop.sync()
@@ -841,7 +761,7 @@ class _Run:
             self._sync(self.rng.choice(list(self.laptops)))
 
     def _separate_nodes(self) -> None:
-        self._await_nodes()
+        await_idle(*self.nodes)
         self.is_partitioned, self.was_partitioned = not self.is_partitioned, True
         self._log(
             "the nodes are separated" if self.is_partitioned else "the nodes meet", "partition"
@@ -849,11 +769,11 @@ class _Run:
         pause(*self.nodes, is_paused=self.is_partitioned)
         self.model.is_disrupted = True
         self.excused |= dict.fromkeys(self.secrets, "after a partition")
-        if self.is_partitioned and self.rng.random() < 0.4 and len(self.current) > 1:
+        if self.is_partitioned and self.rng.random() < 0.4 and len(self.nodes) > 1:
             self._act()
             self._sync("ada")
             self._log("ada changes to the second node", "lagging node")
-            self.laptops["ada"].node = self.current[-1]
+            self.laptops["ada"].node = self.nodes[-1]
         elif not self.is_partitioned:
             self.laptops["ada"].node = self.nodes[0]
             self._check_audiences()

@@ -113,6 +113,7 @@ async def require_may_sync(call: Call) -> None:
     node_id = caller_node_id(call.request.scope) if call.caller.is_peer else None
     connection = None if node_id is None else member.connections.by_node_id(node_id)
     if connection is not None and connection.too_old_reason:
+        member.wake_peer_connection(connection.record.peer_id)  # it may have been upgraded since
         raise TooOldError(connection.too_old_reason)
     try:
         await member.absence.require_may_sync(for_node=node_id is not None)
