@@ -12,7 +12,8 @@ def test_contributing_names_every_script_and_no_others() -> None:
 
 
 def test_the_timings_in_the_readme_are_those_of_the_performance_page() -> None:
-    rows = re.findall(r"(?:\| [\d.]+ ){5}\|", (ROOT / "README.md").read_text())
+    pairs = re.findall(r"\| ([\d.]+), ([\d.]+) ", (ROOT / "README.md").read_text())
     performance = (ROOT / "docs/internals/performance.md").read_text()
-    assert rows
-    assert [row for row in rows if row not in performance] == []
+    medians = re.findall(r"\| ([\d.]+) \([^)]+\) \| ([\d.]+) \(", performance)
+    assert pairs
+    assert [pair for pair in pairs if pair not in medians] == []
