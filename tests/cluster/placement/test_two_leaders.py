@@ -1,6 +1,7 @@
 """Tests that of two concurrent leaders, neither drops a file the other confirmed."""
 
 import asyncio
+import json
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -13,7 +14,10 @@ import pytest
 from obstore.store import MemoryStore as Bucket
 
 from aeorsync.core.hashing import content_hash
-from aeorsync.node.cluster.placement.confirmations import StorageConfirmations
+from aeorsync.node.cluster.placement.confirmations import (
+    StorageConfirmations,
+    _chunking_fingerprint,
+)
 from aeorsync.node.storage.maintenance.collector import GarbageCollector
 from aeorsync.node.storage.maintenance.droppable_files import DroppableFiles
 from aeorsync.node.storage.random_ids import first_head
@@ -22,6 +26,7 @@ from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.shared.store import SharedStore
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.holdings import HeldFile
+from tests.cluster.pairs import content_of
 from tests.support.cluster.fake_placement import FakePlacement
 from tests.support.storage.postgres import PostgresServer, running_postgres
 from tests.support.storage.repositories import get, put
@@ -45,17 +50,13 @@ class ProcessPlacement(FakePlacement):
         return None if self.is_placed_here(key) else PlacementGroup(1, (), 0)
 
 
-async def _confirmation_response(*_: object, **__: object) -> bytes:
-    return b'{"held":[0]}'
-
-
 class Process:
     """A process that is the node's leader, or believes that it is."""
 
     def __init__(self, repository: Repository, placement: ProcessPlacement) -> None:
         self.repository = repository
         repository.placement = placement
-        remote = SimpleNamespace(connection=SimpleNamespace(call=_confirmation_response))
+        remote = SimpleNamespace(connection=SimpleNamespace(call=self._confirm_as_peer))
         connections = {
             node: SimpleNamespace(
                 record=SimpleNamespace(node_id=node), remote=remote, is_active=True
@@ -63,6 +64,10 @@ class Process:
             for node in placement.nodes
         }
         self.holdings = StorageConfirmations(repository, lambda: connections, SystemClock())
+
+    async def _confirm_as_peer(self, *_: object, **__: object) -> bytes:
+        chunking = _chunking_fingerprint(content_of(self.repository, FILM))
+        return json.dumps({"held": [0], "cuts": [[chunking]]}).encode()
 
     def release(self) -> DroppableFiles:
         """Ask other nodes which local files may be dropped."""
