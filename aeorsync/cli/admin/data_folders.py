@@ -14,7 +14,7 @@ from aeorsync.node.operations.data_link import find_service_data
 from aeorsync.node.operations.reporter import Reporter
 from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.runtime import log
-from aeorsync.runtime.progress import Progress as Tell
+from aeorsync.runtime.progress import Progress as ReportProgress
 from aeorsync.runtime.redact import escape_unprintable
 
 
@@ -35,7 +35,7 @@ def find_data_folder(data: str | None, *, importing: bool = False) -> DataFolder
 
 
 @contextmanager
-def show_progress(*, as_json: bool) -> Iterator[Tell]:
+def show_progress(*, as_json: bool) -> Iterator[ReportProgress]:
     """Show the progress at a terminal."""
     terminal = Console(stderr=True)
     columns = (

@@ -16,11 +16,7 @@ from aeorsync.node.operations.copies import (
     report_findings,
     verify_copy,
 )
-from aeorsync.node.operations.data_link import (
-    make_default,
-    reject_whole_disk,
-    set_aside,
-)
+from aeorsync.node.operations.data_link import make_default, reject_whole_disk, set_aside
 from aeorsync.node.operations.reporter import Reporter
 from aeorsync.node.storage.backup.activation import (
     activate,
