@@ -2,7 +2,7 @@
 
     step                         what a repeated command finds
     ----                         -----------------------------
-    redeem the code              the stored response (`redeemed_code`)
+    redeem the code              the stored response (`setup.redeemed_code`)
     choose the data folder       the default folder, or a link there
     join                         the reserved id, and then the granted join, in that folder
     install the service          a node of the same cluster

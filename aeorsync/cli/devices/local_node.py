@@ -65,7 +65,7 @@ def ensure_node_running(
     With ``may_start``, an unresponsive local node is started. A new node never replaces one for
     which the user has a key. ``is_named`` tells whether the command specified the node's URL.
     Without a service, the block ends when the node is stopped. Yields True until the first setup
-    is finished, which the caller records by removing the `setup_marker`.
+    is finished, which the caller records by removing the `operations.setup_marker`.
     """
     if joined := None if is_named else find_joined_node_for(node):
         if asyncio.run(responds(joined.url)):
