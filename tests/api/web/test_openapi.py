@@ -77,3 +77,9 @@ def test_a_refused_peer_and_a_full_disk_are_documented(document: Any) -> None:
     paths = document["paths"]
     assert "409" in paths["/api/console/cluster/nodes/add"]["post"]["responses"]
     assert "Connection" in paths["/blobs/chunks"]["post"]["responses"]["507"]["headers"]
+
+
+def test_each_field_has_its_own_description(document: Any) -> None:
+    schema = document["components"]["schemas"]["ClockRequest"]
+    assert schema["description"] == "A clock probe."
+    assert "milliseconds" in schema["properties"]["t0"]["description"]

@@ -71,7 +71,7 @@ Json = dict[str, Any]
 
 
 _REF: Final = "#/components/schemas/{name}"
-_ATTRIBUTE: Final = re.compile(r"^ {8}(\w+): (.*(?:\n {12}.*)*)", re.MULTILINE)
+_ATTRIBUTE: Final = re.compile(r"^ {4}(\w+): (.*(?:\n {8}.*)*)", re.MULTILINE)
 
 
 def endpoint(table: Sequence[Endpoint]) -> Endpoint:
@@ -276,7 +276,7 @@ def _complete_schema(schema: Json, kind: inspect.StructType, *, is_request: bool
 
 def _split_docstring(kind: type) -> tuple[str, str]:
     """Split the docstring of a type into its description and its attributes."""
-    about, _, attributes = (kind.__doc__ or "").partition("\n\n    Attributes:\n")
+    about, _, attributes = (kind.__doc__ or "").partition("\n\nAttributes:\n")
     return about, attributes
 
 
