@@ -73,8 +73,7 @@ def _version_from_row(row: HistoryRow) -> Version:
 def _version_from_retained(one: RetainedVersion) -> Version:
     return Version(
         id=one.version,
-        # Older servers do not report when the version was written.
-        written_at=one.written_at or one.mtime or one.given_up_at,
+        written_at=one.written_at,
         end=one.end,
         ended_at=one.given_up_at,
         kind=one.kind,

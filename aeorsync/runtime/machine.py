@@ -21,5 +21,5 @@ def machine_name() -> str:
 
 
 def is_this_machine(name: str) -> bool:
-    """Whether a node's `machine_name` is that of this machine. Older nodes report none."""
+    """Whether a node's `machine_name` is that of this machine."""
     return bool(name) and name == machine_name()
