@@ -13,6 +13,8 @@ identifies its node, so a node is recognized at any address before a request is 
     the node                                         result
     --------                                         ------
     is the named URL's, with ``named_first``         used
+    is too old (`wire.protocol`)                     skipped; last resort for a first connection,
+                                                     so that the caller learns why
     rejects the key                                  last resort, so the caller sees the 401
     was named by the user                            used; last resort if removed or leaving
     is removed or filtered, according to the cache   skipped, since it may not know that itself
@@ -49,6 +51,12 @@ from aeorsync.remote.address_race import AddressRace, Dial
 from aeorsync.remote.authority_file import AuthorityFile
 from aeorsync.remote.http1 import Http1Connection
 from aeorsync.remote.messages import CONNECT_TIMEOUT_S, DEFAULT_HEADERS
+from aeorsync.remote.protocol_check import (
+    ASK_FOR_NUMBER,
+    HEALTH_PATH,
+    find_old_version,
+    states_supported_number,
+)
 from aeorsync.remote.trust import OutdatedAuthorityError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import loop_time
@@ -314,6 +322,8 @@ class NodeSelector:
             return _Verdict.USE if is_named or is_only_node else _Verdict.SKIP
         if self._prefers_named and is_node_of_named_url:
             return _Verdict.USE
+        if status is not None and await _is_too_old(line):
+            return _Verdict.LAST_RESORT if self.node_id is None else _Verdict.SKIP
         candidate = _Candidate(
             node_id=node,
             is_named=is_named,
@@ -325,28 +335,15 @@ class NodeSelector:
 
     async def _fetch_list(self, line: Http1Connection) -> int | None:
         """Request a node's address list, and return the status, or None without a response."""
-        headers = {**DEFAULT_HEADERS, "Accept": "application/json"}
-        if self._get_token is not None:
-            headers["Authorization"] = f"Bearer {self._get_token()}"
-        body = bytearray()
-        try:
-            async with asyncio.timeout(_LIST_TIMEOUT_S):
-                request = httpx.Request("GET", f"{line.url}/addresses", headers=headers)
-                await line.send_request(request, None, None)
-                async for piece in line.iter_body(None):
-                    body += piece
-                    if len(body) > MAX_LIST_SIZE:
-                        line.abort()
-                        break
-            if line.status == HTTPStatus.OK:
-                self._lists[line] = parse_address_list(bytes(body))
-        except TimeoutError, httpx.TransportError:
-            line.abort()
+        token = {} if self._get_token is None else {"Authorization": f"Bearer {self._get_token()}"}
+        body = await _get(line, "/addresses", token)
+        if body is None:
             return None
-        except BadRequestError as error:
-            _log.warning("ignoring the addresses from %s: %s", line.url, error.message)
-        if not line.is_reusable:
-            line.abort()
+        if line.status == HTTPStatus.OK:
+            try:
+                self._lists[line] = parse_address_list(body)
+            except BadRequestError as error:
+                _log.warning("ignoring the addresses from %s: %s", line.url, error.message)
         return line.status
 
     def _failure(self, race: AddressRace, *, has_skipped: bool) -> OSError:
@@ -393,6 +390,35 @@ class NodeSelector:
             with suppress(OSError):  # the addresses stay in memory
                 await blocking.run(self._cache.update, change)
         self.node_id, self.url = node, line.url
+
+
+async def _get(line: Http1Connection, path: str, fields: dict[str, str]) -> bytes | None:
+    """Return the body of a small response, or None without a response."""
+    headers = {**DEFAULT_HEADERS, **ASK_FOR_NUMBER, "Accept": "application/json", **fields}
+    body = bytearray()
+    try:
+        async with asyncio.timeout(_LIST_TIMEOUT_S):
+            request = httpx.Request("GET", line.url + path, headers=headers)
+            await line.send_request(request, None, None)
+            async for piece in line.iter_body(None):
+                body += piece
+                if len(body) > MAX_LIST_SIZE:
+                    line.abort()
+                    break
+    except TimeoutError, httpx.TransportError:
+        line.abort()
+        return None
+    if not line.is_reusable:
+        line.abort()
+    return bytes(body)
+
+
+async def _is_too_old(line: Http1Connection) -> bool:
+    """Whether the node that has just responded on a connection turns out to be too old."""
+    if states_supported_number(httpx.Headers(line.fields)) or not line.is_reusable:
+        return False
+    health = await _get(line, HEALTH_PATH, {})
+    return health is not None and find_old_version(health, httpx.Headers(line.fields)) is not None
 
 
 def _judge_response(candidate: _Candidate, preferred: int | None) -> _Verdict:

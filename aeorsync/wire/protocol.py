@@ -20,10 +20,14 @@ _VERSION: Final = lazy_regex(r"(\d{1,4})\.(\d{1,4})\.[\w.+-]{1,40}")
 
 def is_supported(protocol: int, version: str) -> bool:
     """Whether this version works with a node. ``protocol`` is 0 if the node sent none."""
-    if protocol:
-        return protocol >= _OLDEST_SUPPORTED
+    return (protocol or _protocol_of_version(version)) >= _OLDEST_SUPPORTED
+
+
+def _protocol_of_version(version: str) -> int:
     parts = _VERSION.fullmatch(version)
-    return parts is not None and (int(parts[1]), int(parts[2])) >= _FIRST_VERSION_OF_PROTOCOL_1
+    if parts is None:
+        return 0
+    return 1 if (int(parts[1]), int(parts[2])) >= _FIRST_VERSION_OF_PROTOCOL_1 else 0
 
 
 def too_old_error(node: str, version: str) -> TooOldError:

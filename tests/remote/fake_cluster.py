@@ -29,6 +29,7 @@ class FakeAddress:
         self.rotations_status, self.rotations_body = 404, b"{}"
         self.status = 200
         self.list_body = None
+        self.release = None  # the version of a node that states no protocol
         self.dies_on_write = False
         self.writers = []
 
@@ -55,7 +56,11 @@ class FakeAddress:
                     body = self.list_body or self.cluster.list_from(self.node_id)
                 if first.startswith("POST /system/rotations"):
                     status, body = self.rotations_status, self.rotations_body
-                writer.write(b"HTTP/1.1 %d X\r\nX-AeorSync-Protocol: 1\r\n" % status)
+                if first.startswith("GET /system/health") and self.release:
+                    body = json.dumps({"version": self.release}).encode()
+                writer.write(b"HTTP/1.1 %d X\r\n" % status)
+                if not self.release:
+                    writer.write(b"X-AeorSync-Protocol: 1\r\n")
                 writer.write(b"Content-Length: %d\r\n\r\n" % len(body))
                 writer.write(body)
         return writer.transport.abort()

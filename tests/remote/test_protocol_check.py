@@ -19,9 +19,10 @@ class FakeNode:
 
     def __call__(self, request):
         self.requests.append(f"{request.method} {request.url.path}")
-        if request.url.path == "/system/health":
-            return make_response(self.health_status, b'{"version":"%b"}' % self.version.encode())
         response = make_response(self.status, b"{}")
+        if request.url.path == "/system/health":
+            body = b'{"version":"%b"}' % self.version.encode()
+            response = make_response(self.health_status, body)
         if self.protocol and "X-AeorSync-Protocol" in request.headers:
             response.headers["X-AeorSync-Protocol"] = self.protocol
         return response
@@ -39,6 +40,13 @@ async def test_a_first_read_needs_no_further_request(protocol):
         await client.call("GET", "/a")
         await client.call("PUT", "/b")
     assert node.requests == ["GET /a", "PUT /b"]
+
+
+async def test_the_number_decides_before_a_write_whatever_the_version():
+    node = FakeNode("nightly", protocol="1")
+    async with node.client() as client:
+        await client.call("PUT", "/a")
+    assert node.requests == ["GET /system/health", "PUT /a"]
 
 
 @pytest.mark.parametrize("version", ["0.6.0", "0.9.5", "0.10.0", "1.0.0"])
@@ -67,6 +75,14 @@ async def test_no_response_of_an_older_node_reaches_the_caller(status):
         reads = [client.call("GET", "/a") for _ in range(40)]
         errors = await asyncio.gather(*reads, return_exceptions=True)
     assert set(map(type, errors)) == {TooOldError}
+
+
+async def test_a_stream_is_opened_only_after_the_check():
+    node = FakeNode("0.5.0")
+    async with node.client() as client:
+        with pytest.raises(TooOldError):
+            await client.read("/a")
+    assert node.requests == ["GET /system/health"]
 
 
 async def test_a_client_continues_once_the_node_is_upgraded():

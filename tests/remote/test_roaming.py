@@ -11,6 +11,7 @@ from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import (
     BadRequestError,
     NodeChangedError,
+    TooOldError,
     UnauthorizedError,
     UnavailableError,
     UntrustedError,
@@ -206,6 +207,32 @@ async def test_unsuitable_node_is_skipped_unless_the_user_named_it(fakes, role):
         with pytest.raises(UnavailableError, match="cannot take its place"):
             await node_of(fakes.client(named))
         assert await node_of(fakes.client(other)) == 2
+
+
+async def test_client_moves_to_the_last_release_but_to_nothing_older(fakes):
+    async with fakes:
+        named, other = await fakes.add(1), await fakes.add(2)
+        client = fakes.client(named)
+        await node_of(client)
+        named.stop()
+        other.release = "0.5.0"
+        with pytest.raises(UnavailableError):
+            await node_of(client, "PUT")
+        assert "PUT /x" not in other.requests
+        other.release = "0.6.0"
+        assert await node_of(client, "PUT") == 2
+
+
+async def test_client_returns_from_a_node_that_is_too_old(fakes):
+    async with fakes:
+        named, old = await fakes.add(1), await fakes.add(2)
+        old.release = "0.5.0"
+        await node_of(fakes.client(named))
+        named.stop()
+        with pytest.raises(TooOldError):
+            await node_of(fakes.client(named))
+        await fakes.add(1, port=named.port, publish=False)
+        assert await node_of(fakes.client(named)) == 1
 
 
 async def test_client_leaves_a_node_that_is_leaving_the_cluster(fakes):

@@ -102,6 +102,21 @@ def test_a_page_is_applied_once_its_chunks_are_here(node: NodeClient) -> None:
     assert (offer(node, BOTH).json()["applied"], node.repository.head.seq) == (0, seq)
 
 
+def test_an_offer_of_a_node_before_the_last_release_is_refused_and_recorded(
+    node: NodeClient,
+) -> None:
+    member = node.here.node.member
+    member.node_names.return_value = {SENDER: "nas"}
+    connection = member.connections.by_node_id.return_value
+    empty_file = entries(item(b"a", b"", content=Content(content_hash(b""), 0, 0, b"")))
+    sentence = "nas runs 0.5.0. Upgrade it; nothing was changed."
+    reply = offer(node, empty_file, protocol=0, version="0.5.0")
+    assert (reply.status_code, reply.json()["error"]) == (503, sentence)
+    assert (files(node.repository), connection.old_offer_reason) == ({}, sentence)
+    assert offer(node, empty_file, protocol=0, version="0.6.0").json()["applied"] == 1
+    assert connection.old_offer_reason is None
+
+
 BAD: dict[str, KeyedEntry] = {
     "a path that leads up": item(b"..\0etc", b"bad"),
     "a path that is no text": item(b"\xff", b"bad"),

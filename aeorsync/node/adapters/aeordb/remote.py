@@ -130,7 +130,8 @@ class AeordbRemote:
 
     async def probe_health(self) -> HealthProbe:
         """Request the node's health, and read the date of the response."""
-        body, date = await self._connection.look("/system/health", deadline_s=PROBE_TIMEOUT_S)
+        body, headers = await self._connection.look("/system/health", deadline_s=PROBE_TIMEOUT_S)
+        date = headers.get("Date")
         return HealthProbe(
             parse_response(self.address, body, AeordbHealth),
             None if date is None else _http_date_to_ms(date),

@@ -4,9 +4,9 @@ id                   listed while
 key-exposed          a stored file contains a key that opens the cluster
 (this node's own)    see `node_entries`
 copies-missing       files have had too few copies for a minute, and none is on its way
-copies-unknown       a member has not reported for a minute
+copies-unknown       a member has not reported for a minute; replaces copies-missing meanwhile
 (another node's):ID  that node reports one of its own entries
-rejected-…:ID        files do not reach a node; `api.cluster.rejections` lists the causes
+CAUSE:ID             files do not reach a node; `api.cluster.rejections` lists the causes
 node-too-old:ID      a peer runs a version that is no longer supported
 node-lost:ID         an offline, unpaused peer has not synced for a day
 old-key:ID           a member has not confirmed the new signing key
@@ -138,7 +138,7 @@ def _too_old_nodes(node: Node) -> list[AttentionItem]:
     return [
         AttentionItem(id=f"node-too-old:{one.record.peer_id}", kind="node", text=reason)
         for one in node.member.connections.all.values()
-        if (reason := one.too_old_reason)
+        if (reason := one.too_old_reason or one.old_offer_reason)
     ]
 
 

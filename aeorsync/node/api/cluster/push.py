@@ -13,6 +13,7 @@ from aeorsync.errors import BadRequestError, ConflictError, StaleError, TooLarge
 from aeorsync.node.api.bodies.frames import MAX_CHUNK_FRAME
 from aeorsync.node.api.cluster.members import register_calling_node, require_may_sync
 from aeorsync.node.api.request import permissions
+from aeorsync.node.api.state.node import Node
 from aeorsync.node.api.web.endpoint import Call, Json, Routes, json_response, text_header
 from aeorsync.node.cluster.connections.peer_connection import PeerConnection
 from aeorsync.node.cluster.pull.cycle import summarize_rejections
@@ -46,9 +47,7 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
     offer = await read_offer(_read_frames(call, MAX_FRAME))
     node = call.node
     sender = offer.header.node_id
-    if not is_supported(offer.header.protocol, offer.header.version):
-        names = await blocking.run(node.member.node_names)
-        raise too_old_error(names.get(sender, f"node {sender}"), offer.header.version)
+    await _require_supported_sender(node, offer.header)
     policy = node.member.push_policy(sender)
     await node.member.connections.record_peer_filters(offer.header)
     reply = await node.member.overtaking_receiver.receive_offer(node.repository, offer, policy)
@@ -58,6 +57,18 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
     standing = await node.member.guarantees.vote.voting_status()
     lacks_content = node.repository.placement.has_missing_content
     return json_response(replace(reply, standing=standing, lacks_content=lacks_content))
+
+
+async def _require_supported_sender(node: Node, header: OfferHeader) -> None:
+    """Raise `TooOldError` if an offer's sender is too old, and record that for the owner."""
+    error = None
+    if not is_supported(header.protocol, header.version):
+        names = await blocking.run(node.member.node_names)
+        error = too_old_error(names.get(header.node_id, f"node {header.node_id}"), header.version)
+    if connection := node.member.connections.by_node_id(header.node_id):
+        connection.old_offer_reason = None if error is None else error.message
+    if error is not None:
+        raise error
 
 
 def _record_applied_offer(

@@ -101,6 +101,8 @@ class PeerConnection:
         self.is_unreachable = False  # whether the last failure was such an attempt
         self.is_forced = False
         self._too_old_reason: str | None = None
+        # Why the peer's last offer was refused as too old. Only this shows an old peer behind NAT.
+        self.old_offer_reason: str | None = None
         self.may_be_https = False  # whether the peer seems to speak HTTPS at its ``http`` address
         self.changes_reported = asyncio.Event()
         # Set when the first pull of a session need not wait for its turn any longer.

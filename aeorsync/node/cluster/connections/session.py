@@ -317,6 +317,7 @@ class NodeSession:
             names = {} if roster is None else await blocking.run(roster.facts.names)
             name = record.label or names.get(reply.node_id, record.address)
             raise too_old_error(name, reply.version)
+        self._connection.old_offer_reason = None
         self._connection.presence.record_heartbeat(HEARTBEAT_AFTER_RESPONSE_S)
         self._database = reply.database
         self._connection.apply_event(ConnectionEvent.CONNECTED, "comparing clocks")
