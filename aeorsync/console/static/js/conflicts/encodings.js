@@ -4,7 +4,7 @@
  *
  * @typedef {object} DecodedText
  * @property {string[]} lines without line endings, unless a line's ending differs from the most common one
- * @property {import("../parts/text-codec.js").Charset} charset
+ * @property {import("../parts/text-codec.js").Encoding} encoding
  * @property {boolean} hasBom whether the text starts with a byte-order mark
  * @property {string} end the most common line ending
  * @property {boolean} hasFinalNewline whether the last line has a line ending
@@ -27,10 +27,10 @@ export function bytesToText(bytes) {
 }
 
 /** @param {DecodedText} text @returns {Uint8Array<ArrayBuffer>} */
-export function textToBytes({ lines, charset, hasBom, end, hasFinalNewline }) {
+export function textToBytes({ lines, encoding, hasBom, end, hasFinalNewline }) {
   const last = lines.length - 1;
   const content = lines.map((line, at) => (hasLineEnding(line) || (at === last && !hasFinalNewline) ? line : line + end)).join("");
-  return encodeText(content, { charset, hasBom });
+  return encodeText(content, { encoding, hasBom });
 }
 
 /** Whether a line includes its own line ending. @param {string} line */

@@ -47,13 +47,13 @@ export function joinChosenLines(hunks, picks, left, right, base) {
     const pick = picks.get(hunk) ?? "left";
     return pick === "two" ? [...hunk.left, ...hunk.right] : hunk[pick];
   });
-  const [a, b] = [left, right].map(({ charset, hasBom }) => ({ charset, hasBom }));
-  const isPlain = (/** @type {typeof a} */ form) => form.charset === "ascii";
+  const [a, b] = [left, right].map(({ encoding, hasBom }) => ({ encoding, hasBom }));
+  const isPlain = (/** @type {typeof a} */ form) => form.encoding === "ascii";
   const form = isPlain(a)
     ? b
     : isPlain(b)
       ? a
-      : preferChanged(a, b, base && { charset: base.charset, hasBom: base.hasBom });
+      : preferChanged(a, b, base && { encoding: base.encoding, hasBom: base.hasBom });
   return {
     ...form,
     lines,
@@ -68,10 +68,10 @@ export function joinChosenLines(hunks, picks, left, right, base) {
  * @param {DecodedText} left @param {DecodedText} right
  */
 export const haveCompatibleEncodings = (left, right) =>
-  left.charset === right.charset || [left, right].every(({ charset }) => charset !== "8-bit") || isEitherAscii(left, right);
+  left.encoding === right.encoding || [left, right].every(({ encoding }) => encoding !== "8-bit") || isEitherAscii(left, right);
 
 /** @param {DecodedText} left @param {DecodedText} right */
-const isEitherAscii = (left, right) => [left, right].some(({ charset }) => charset === "ascii");
+const isEitherAscii = (left, right) => [left, right].some(({ encoding }) => encoding === "ascii");
 
 /**
  * Prefers the side that differs from the base.

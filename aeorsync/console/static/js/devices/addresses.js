@@ -25,6 +25,7 @@ const ROLE_LABELS = /** @type {Record<string, string>} */ ({
   replica: t`replica only`,
   "read-only": t`rejects local writes`,
   filtered: t`syncs only some changes`,
+  outdated: t`has not published its addresses`,
 });
 
 /** @param {AbortSignal} signal */

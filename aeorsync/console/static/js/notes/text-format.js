@@ -16,7 +16,7 @@ const LINE_ENDING = /\r\n|\r|\n/g;
 export function decodeSource(bytes, mediaType) {
   const decoded = decodeText(bytes);
   const declaresOtherCharset = /charset=(?!"?utf-?(8|16))/i.test(mediaType);
-  if (!decoded || decoded.format.charset === "8-bit" || declaresOtherCharset)
+  if (!decoded || decoded.format.encoding === "8-bit" || declaresOtherCharset)
     throw new Error(t`Only UTF-8 and UTF-16 text can be edited here. Download this file to edit it.`);
   // An edit could join a lone carriage return and a line feed into one line ending.
   if (/\r(?!\n)/.test(decoded.source) && decoded.source.includes("\n")) throw new Error(t`This file has unusual line endings that editing here could change. Download it to edit it.`);
