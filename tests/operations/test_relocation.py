@@ -21,6 +21,7 @@ from aeorsync.errors import StartupError
 from aeorsync.node.operations import copies, folder_move
 from aeorsync.node.operations import restore as restoring
 from aeorsync.node.storage.access.accounts import Accounts, new_root_key
+from aeorsync.node.storage.backup import activation
 from aeorsync.node.storage.backup.activation import SERVICE_URL
 from aeorsync.node.storage.commit.intent import Intent
 from aeorsync.node.storage.data_folder import DataFolder, open_repository
@@ -497,3 +498,14 @@ def test_a_restore_that_lacks_files_counts_them_and_does_not_report_success(
     assert "The backup lacks 1 file" in read_warnings(capsys)
     assert failure.value.exit_code == 20
     assert startable(tmp_path) == {target}
+
+
+def test_a_restore_to_a_disk_without_permissions_warns(tmp_path, monkeypatch, capsys):
+    def mark_on_fat(*arguments, **options):
+        mark_backup(*arguments, **options)
+        return False
+
+    mark_backup = activation.mark_backup
+    monkeypatch.setattr(activation, "mark_backup", mark_on_fat)
+    restore(tmp_path / "usb", str(tmp_path / "stick"))
+    assert "other users can read your files and signing key" in read_warnings(capsys)

@@ -29,6 +29,7 @@ def take_over_rules(folder: Path) -> None:
         (".stignore", "tax\n!(?i)*.jpg\n**", "a/x a/tax/x.jpg", "a/b/x.JPG"),
         (".stignore", "!/a/**.jpg\n/*", "x.jpg b/x.jpg a/b/x", "a/x.jpg a/b/c/x.jpg"),
         (".stignore", "!*.jpg\nraw/", "raw/x raw/a/x", "x raw/a/x.jpg"),
+        (".stignore", "(?d)\n*.raw", "d/a.raw", "a d/b"),
         ("d/.stignore", "tax", "d/tax/a", "tax/a"),
         ("rules.dropboxignore", "# a\n*.log\n!b.log", "d/a.log", "b.log"),
         (".sync-exclude.lst", "]*.aux\nbuild/", "a.aux d/build/a", "build"),

@@ -147,6 +147,8 @@ def _translate_syncthing(line: str) -> list[str]:
     """Return the gitignore rules for one pattern of a ``.stignore`` file."""
     # A pattern may begin with the flags "!", "(?d)" and "(?i)", in any order.
     pattern = re.sub(r"^(?:!|\(\?[di]\))+", "", line)
+    if not pattern:
+        return []
     flags = line.removesuffix(pattern)
     if "(?i)" in flags:  # ignore case: "a" becomes "[aA]"
         pattern = re.sub(

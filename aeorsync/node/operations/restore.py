@@ -148,7 +148,9 @@ def _stage(plan: RestorePlan, backup: OpenedBackup, reporter: Reporter) -> CopyS
 def _copy_backup(plan: RestorePlan, backup: OpenedBackup, reporter: Reporter) -> CopyState:
     # The service's user may have another ID here than the owner of the backup.
     owned_like = plan.new if plan.is_occupied else plan.new.parent
-    prepare_target(plan.backup, plan.staged, owned_like=owned_like)
+    is_private = prepare_target(plan.backup, plan.staged, owned_like=owned_like)
+    if not is_private:
+        reporter.warn(f"other users can read your files and signing key in {plan.new}")
     try:
         restored = copy_node(backup, plan.staged, reporter)
     except StartupError as error:
