@@ -5,7 +5,7 @@ A pass that would delete more stops before it changes anything.
 
     text     meaning
     ----     -------
-    50%      half of the synced paths (the default)
+    50%      half of the synced paths, but at least 10 (the default)
     100      100 paths
     100%     no limit
 """
@@ -45,7 +45,7 @@ class DeleteLimit(msgspec.Struct, frozen=True):
 
     @property
     def is_strict(self) -> bool:
-        """Whether the user has chosen a limit that also holds deletions confirmed elsewhere."""
+        """Whether the user has chosen a limit that also covers deletions confirmed elsewhere."""
         return not self.is_percent or self.number < _DEFAULT_PERCENT
 
     def allows(self, deleted: int, known: int) -> bool:

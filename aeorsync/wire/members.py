@@ -119,7 +119,7 @@ class Return(msgspec.Struct, frozen=True):
 
 
 class AbsenceReply(msgspec.Struct, frozen=True):
-    """The result of the decision.
+    """The result of the decision about missed deletions.
 
     Attributes:
         deleted: Number of files deleted on this node. Each can be restored.

@@ -22,7 +22,7 @@ from aeorsync.node.operations.access_recovery import recover_access
 from aeorsync.node.operations.data_link import resolve_default_target
 from aeorsync.node.operations.folder_move import begin_move, finish_move
 from aeorsync.node.operations.restore import RestorePlan, restore_node
-from aeorsync.node.operations.server_login import store_login
+from aeorsync.node.operations.server_login import store_root_login
 from aeorsync.node.storage.backup.destination import explain_errors
 from aeorsync.node.storage.backup.state import describe_lacking
 from aeorsync.node.storage.data_folder import DataFolder
@@ -76,13 +76,12 @@ def restore(
 
 def _recover_access(folder: DataFolder, *, may_log_in: bool) -> str | None:
     """List who has access, and return the node's URL. ``may_log_in`` stores a new key's login."""
-    access = recover_access(folder, terminal_reporter(as_json=False), may_log_in=may_log_in)
-    for line in access.listing:
-        print_notice(line)
+    reporter = terminal_reporter(as_json=False)
+    access = recover_access(folder, reporter, print_notice, may_log_in=may_log_in)
     if access.has_new_root_key:
         print_notice(f"A new root key is in {folder.root_key_path}")
         if may_log_in and access.url:
-            store_login(access.url, folder)
+            store_root_login(access.url, folder)
     return access.url
 
 

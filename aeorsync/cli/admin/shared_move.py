@@ -1,4 +1,4 @@
-"""The messages of ``move --to shared`` and ``move --to folder``."""
+"""Runs ``move --to shared`` and ``move --to folder``, and prints the result."""
 
 from rich.text import Text
 

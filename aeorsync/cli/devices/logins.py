@@ -33,6 +33,12 @@ def replace_login(name: str, node: TargetNode, *, is_named: bool, is_api_key: bo
     """Store the result of ``aeorsync login``, and return the file.
 
     ``is_named`` means that the user chose the profile, and ``is_api_key`` that they gave the key.
+
+    the new login is for          what happens first
+    --------------------          ------------------
+    the same server, another key  folders keep the old key, unless the new one only renews it
+    another address, not named    the old login is kept under its host's name, if it is needed
+    another server                the user confirms that the profile's folders move to it
     """
     profiles = Profiles.for_current_user()
     old = profiles.get(name)

@@ -1,7 +1,6 @@
 """Selects the server on this computer, for the commands that are meant to be typed there."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.profiles import Profiles
@@ -13,9 +12,6 @@ from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.node.operations.joined_node import find_joined_node
 from aeorsync.node.operations.server_login import sign_in_on_server
 from aeorsync.node.storage.data_folder import DataFolder
-
-if TYPE_CHECKING:
-    pass
 
 
 def is_server_named(caller: ServerOptions) -> bool:
@@ -37,6 +33,7 @@ def own_server(caller: ServerOptions) -> TargetNode:
         return caller.node
     folder = DataFolder(Path(joined.data))
     has_local_login = is_loopback_url(caller.node.url) and not is_unconfigured()
+    # The default login then leads to the node in the default folder, not to the joined one.
     has_two_nodes = has_local_login and not joined.is_in_default_folder
     if has_two_nodes or not folder.has_key or _is_other_cluster(caller.node, folder):
         return caller.node

@@ -4,7 +4,7 @@ import sys
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.output.confirm import ask_yes_no
@@ -20,9 +20,6 @@ from aeorsync.device.setup.nesting import folders_on
 from aeorsync.device.setup.node_disk import NodeDisk, find_node_disk
 from aeorsync.errors import AeorError
 from aeorsync.runtime.command_lines import command_line
-
-if TYPE_CHECKING:
-    pass
 
 _GUIDE_PAGE: Final = "docs/guide/existing-files.md"
 

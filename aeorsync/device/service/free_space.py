@@ -87,7 +87,7 @@ async def _open_freer(
         scope = RemoteScope.from_path(
             ledger.journal.moved_to or folder.remote.path, is_home=folder.home
         )
-        options = pass_options(folder, folder.max_delete, dry_run=dry_run)
+        options = pass_options(folder, dry_run=dry_run)
         yield SpaceFreer(root, ledger, server, scope, options, inner_folders)
 
 

@@ -361,7 +361,7 @@ class LocalFolder:
             secret, part = FolderKey(key.secret), folder.remote.path
             private = PrivateServer(client, key.root, secret, writer=key.writer, part=part)
         options = replace(
-            pass_options(folder, folder.max_delete, dry_run=step is RestoreStep.COMPARE),
+            pass_options(folder, dry_run=step is RestoreStep.COMPARE),
             restore=replace(
                 self.restored,
                 step=step,

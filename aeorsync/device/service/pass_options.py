@@ -1,12 +1,11 @@
 """Turns the settings of a listed folder into the options of its passes."""
 
 from aeorsync.config.folders import SyncFolder
-from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.device.folder.model.options import Options
 
 
-def pass_options(folder: SyncFolder, limit: DeleteLimit, *, dry_run: bool = False) -> Options:
-    """Return the options for a pass, with ``limit`` in place of the folder's `max_delete`."""
+def pass_options(folder: SyncFolder, *, dry_run: bool = False) -> Options:
+    """Return the options for a pass of a folder."""
     return Options(
         direction=folder.direction,
         home=folder.home,
@@ -14,7 +13,7 @@ def pass_options(folder: SyncFolder, limit: DeleteLimit, *, dry_run: bool = Fals
         exclude=folder.exclude,
         delete_local=folder.delete_local,
         delete_remote=folder.delete_remote,
-        max_delete=limit,
+        max_delete=folder.max_delete,
         configured_path=folder.remote.path,
         keep_path=folder.keep_path,
         dry_run=dry_run,

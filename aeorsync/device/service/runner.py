@@ -355,9 +355,7 @@ class FolderRunner:
             outputs = (
                 [] if self._watcher is None else await blocking.run(_own_output_patterns, root)
             )
-            options = pass_options(
-                self._folder, self._folder.max_delete, dry_run=self._sync_options.dry_run
-            )
+            options = pass_options(self._folder, dry_run=self._sync_options.dry_run)
             options = replace(options, exclude=(*options.exclude, *outputs))
             stored = self._status.status_record
             is_known_home = bool(stored.last_pass) and stored.scope.is_home

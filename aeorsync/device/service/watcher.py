@@ -237,7 +237,7 @@ class Watcher:
         """Return whether the folder was synced again with this client's options. Blocking."""
         folder, pair = self._folder, KnownFolderAndCluster(self._folder)
         record = record_of(self._registry, folder)
-        options = StoredOptions.from_options(pass_options(folder, folder.max_delete))
+        options = StoredOptions.from_options(pass_options(folder))
         stored = record.read()
         if stored is None or (stored.direction, stored.options) != (
             folder.direction.value,

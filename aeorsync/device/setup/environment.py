@@ -4,7 +4,7 @@ from aeorsync.config import service_environment
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.service_definitions import mount_services
 from aeorsync.config.target import stored_ca_file
-from aeorsync.device.setup.nesting import configured_folders
+from aeorsync.device.setup.nesting import listed_folders
 from aeorsync.errors import AeorError
 from aeorsync.remote.proxies import proxy_for
 
@@ -12,9 +12,7 @@ from aeorsync.remote.proxies import proxy_for
 def save_sync_environment(folder: SyncFolder) -> None:
     """Give the sync service the variables that it needs for a folder."""
     url = folder.remote.url
-    has_others = any(one.remote.url != url for one in configured_folders()) or bool(
-        mount_services()
-    )
+    has_others = any(one.remote.url != url for one in listed_folders()) or bool(mount_services())
     save_service_environment(url, folder.profile, keep_stored=has_others)
 
 

@@ -13,7 +13,7 @@ from aeorsync.config.values import CommandError
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.service.folder_status import ClientState, read_status
 from aeorsync.device.service.user_records import find_folder_record, user_registry
-from aeorsync.device.setup.nesting import configured_folders
+from aeorsync.device.setup.nesting import listed_folders
 from aeorsync.errors import AeorError
 from aeorsync.system.interface.services import ServiceManager
 
@@ -56,7 +56,7 @@ def is_actively_syncing(folder: SyncFolder) -> bool:
 
 def describe_missing_service(local: Path) -> str:
     """Describe what happens to a configured folder that has no service."""
-    if any(one.local == local and is_actively_syncing(one) for one in configured_folders()):
+    if any(one.local == local and is_actively_syncing(one) for one in listed_folders()):
         return f"No service was set up, but another aeorsync process is syncing {local}."
     return (
         f"No service was set up, so nothing keeps syncing {local}. To do "

@@ -6,7 +6,7 @@
     a file that the node clones                             nothing       nothing
     a file with the size of one that the server has         nothing       nothing
     a file that begins like another one of its size         its size      nothing
-    a file near another tool's ignore rules                 its size      nothing
+    any file, if another tool's ignore file is present      its size      nothing
     any other file                                          its size      its compressed size
     a download to the node's disk, unless it is cloned      its size      its size
 

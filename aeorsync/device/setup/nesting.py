@@ -79,20 +79,20 @@ def wait_for_client(is_done: Callable[[], bool]) -> None:
         clock.sleep(1)
 
 
-def configured_folders() -> tuple[SyncFolder, ...]:
+def listed_folders() -> tuple[SyncFolder, ...]:
     """Return the folders that the service syncs."""
     return folders.load_if_exists(folders.find_config_file())
 
 
 def find_listed(local: Path) -> SyncFolder | None:
     """Return the innermost listed folder that is or contains a local path."""
-    around = (folder for folder in configured_folders() if local.is_relative_to(folder.local))
+    around = (folder for folder in listed_folders() if local.is_relative_to(folder.local))
     return max(around, key=lambda folder: folder.local, default=None)
 
 
 def relist_if_renamed(local: Path) -> SyncFolder | None:
     """If a path is the new name of a listed folder, list it by that name. Return the old entry."""
-    for folder in configured_folders():
+    for folder in listed_folders():
         ledger = find_folder_record(folder).ledger
         is_missing = presence.exists(ledger) and not os.path.lexists(folder.local)
         if is_missing and is_same_folder_at_new_path(ledger, folder.local, local):
@@ -114,7 +114,7 @@ def _wait_until_unwatched(folder: SyncFolder) -> None:
 
 
 def require_listed(local: Path) -> SyncFolder:
-    """Like `find_listed`, but raise `UsageError` if no listed folder contains the path."""
+    """Like `find_listed`, but raise `CommandError` if no listed folder contains the path."""
     if folder := find_listed(local):
         return folder
     text = f"{local} is in no folder that was added here; see aeorsync sync status"
@@ -125,7 +125,7 @@ def folders_on(node: TargetNode) -> list[SyncFolder]:
     """Return the listed folders that hold a whole path of a server, at their current paths."""
     return [
         folder.at_path(asyncio.run(_current_path(folder)))
-        for folder in configured_folders()
+        for folder in listed_folders()
         if is_on_server(folder, node) and _holds_whole_path(folder)
     ]
 

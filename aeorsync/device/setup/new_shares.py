@@ -4,7 +4,6 @@ import os
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import TargetNode
@@ -14,9 +13,6 @@ from aeorsync.device.folder.model.remote import RemoteScope
 from aeorsync.device.service.user_records import user_registry
 from aeorsync.device.setup.nesting import folders_on
 from aeorsync.system import volumes
-
-if TYPE_CHECKING:
-    pass
 
 
 def find_new_shares(

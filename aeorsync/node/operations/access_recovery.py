@@ -1,10 +1,10 @@
 """Lists who has access to a restored node, and gives its owner a root key."""
 
+from collections.abc import Callable
 from contextlib import closing
 from typing import NamedTuple
 
 from aeorsync.config.target import stored_key
-from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.errors import CorruptError
 from aeorsync.node.operations.reporter import Reporter
 from aeorsync.node.storage.access.accounts import Accounts, new_root_key
@@ -23,22 +23,29 @@ class RecoveredAccess(NamedTuple):
     """The access to a restored node."""
 
     url: str | None  # the node's `SERVICE_URL`
-    listing: list[str]  # the people and their usable keys; empty if the records are damaged
     has_new_root_key: bool  # whether one was written to ``root.key``
 
 
-def recover_access(folder: DataFolder, reporter: Reporter, *, may_log_in: bool) -> RecoveredAccess:
-    """Create a root key, unless ``may_log_in`` is set and the user's stored login still works."""
+def recover_access(
+    folder: DataFolder, reporter: Reporter, show: Callable[[str], None], *, may_log_in: bool
+) -> RecoveredAccess:
+    """Pass the lines that say who has access to ``show``, and then create a root key.
+
+    No key is created if ``may_log_in`` is set and the user's stored login still works.
+    """
     with closing(open_repository(folder, new_node_id())) as repository:
         accounts = Accounts(repository)
         url = SERVICE_URL.read(repository)
         login_key = stored_key(url) if url and may_log_in else None
-        listing: list[str] = []
         is_signed_in = False
         try:
             _remove_damaged_accounts(repository, accounts, reporter)
+            names = {person.user_id: person.username for person in accounts.users.all()}
+            show(f"Check this access. People: {', '.join(names.values()) or 'none'}")
             usable_keys = [key for key in accounts.all() if key.is_usable(repository.now_ms())]
-            listing = _describe_access(accounts, usable_keys)
+            for key in usable_keys:
+                subject = key.public_link.path if key.public_link else (key.folder or key.label)
+                show(f"  {key.kind} of {names.get(key.user_id, 'root')}: {subject}")
             if login_key:
                 is_signed_in = accounts.find(login_key) in usable_keys
         except CorruptError:
@@ -48,17 +55,8 @@ def recover_access(folder: DataFolder, reporter: Reporter, *, may_log_in: bool) 
                 "can still be downloaded by name with aeorsync get."
             )
         if is_signed_in:
-            return RecoveredAccess(url, listing, has_new_root_key=False)
-        return RecoveredAccess(url, listing, _add_root_key(folder, repository, reporter))
-
-
-def _describe_access(accounts: Accounts, keys: list[KeyRecord]) -> list[str]:
-    names = {person.user_id: person.username for person in accounts.users.all()}
-    lines = [f"Check this access. People: {', '.join(names.values()) or 'none'}"]
-    for key in keys:
-        subject = key.public_link.path if key.public_link else (key.folder or key.label)
-        lines.append(f"  {key.kind} of {names.get(key.user_id, 'root')}: {subject}")
-    return lines
+            return RecoveredAccess(url, has_new_root_key=False)
+        return RecoveredAccess(url, _add_root_key(folder, repository, reporter))
 
 
 def _remove_damaged_accounts(

@@ -8,8 +8,8 @@ Both take the same steps (`storage.backup.activation`):
     retire     The old folder is marked as moved, so it can no longer start.
     activate   The new folder loses its mark, and a node can start from it.
 
-In this order, a crash never leaves two folders that can start. Nothing is deleted, and running a
-command again resumes it.
+In this order, a crash never leaves two folders that can start. The old folder is kept, and
+running a command again resumes it.
 """
 
 from contextlib import closing

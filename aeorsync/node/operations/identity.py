@@ -19,7 +19,7 @@ from aeorsync.system import files
 class Departure(NamedTuple):
     """The result of leaving a cluster. Clusters are named by their fingerprints."""
 
-    old_cluster: str
+    old_cluster: str  # or the words "whose key is lost"
     new_cluster: str
     old_node_id: int
     new_node_id: int

@@ -60,7 +60,7 @@ def prepare_import(settings: Settings, imported: KeyFile) -> Iterator[KeyImport]
 
 
 class KeyImport:
-    """An import into a node that cannot start meanwhile. Only `apply` changes its keys."""
+    """An import into a stopped node. Only `apply` changes its keys."""
 
     def __init__(
         self, settings: Settings, repository: Repository | None, imported: KeyFile
@@ -100,7 +100,8 @@ class KeyImport:
             _save_key_in_folder(folder, repository, new)
         else:
             # A node that shares the file may have given it the key, and a new root key, already.
-            needs_new_root_key = cleanup is not None and (old != new or self.is_in_use)
+            has_key_from_other_node = old == new and not self.is_in_use
+            needs_new_root_key = cleanup is not None and not has_key_from_other_node
             root_key = _save_key_in_identity_file(
                 self._file, repository, new, needs_new_root_key=needs_new_root_key
             )
@@ -200,7 +201,10 @@ def _is_of_own_cluster(repository: Repository, cleanup: Cleanup) -> bool:
 
 @contextmanager
 def _lock_stopped_node(settings: Settings, folder: DataFolder) -> Iterator[Repository | None]:
-    """Open the data, so that no node starts meanwhile; None if there is none yet."""
+    """Open the data of a stopped node; None if there is none yet.
+
+    A data folder stays locked meanwhile. A shared store is only checked for running processes.
+    """
     if settings.shared is not None:
         with closing(open_shared_store(settings.shared)) as store:
             if others := store.other_process_urls():

@@ -119,7 +119,7 @@ def _open_repository(folder: DataFolder, *, importing: bool = False) -> Iterator
     was_there = presence.exists(folder.path)
     folder.create()
     try:
-        with closing(_open_unlocked_repository(folder)) as repository:
+        with closing(_open_or_explain(folder)) as repository:
             yield repository
     except NotFoundError as error:
         raise StartupError(error.message, Exit.NOT_FOUND) from error
@@ -132,7 +132,7 @@ def _open_repository(folder: DataFolder, *, importing: bool = False) -> Iterator
         raise StartupError(error.message, Exit.BAD_ARCHIVE if importing else code) from error
 
 
-def _open_unlocked_repository(folder: DataFolder) -> Repository:
+def _open_or_explain(folder: DataFolder) -> Repository:
     try:
         return open_repository(folder, new_node_id())
     except StartupError as error:

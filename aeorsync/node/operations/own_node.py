@@ -20,7 +20,7 @@ from aeorsync.runtime import durable
 
 
 def find_own_joined_node() -> JoinedNode | None:
-    """Return the joined node if the default data folder has it, or has no node and can get it."""
+    """Return the joined node, unless the default data folder has another node, or has lost it."""
     joined = find_joined_node()
     is_default_empty = DataFolder(app_directory("XDG_DATA_HOME")).is_new
     if joined is not None and joined.is_in_default_folder:

@@ -31,7 +31,9 @@ def find_access_tasks(repository: Repository, lost_ids: Collection[int]) -> list
         for name in sorted(lost_names)
         if name in devices
     ]
-    if devices and len(tasks) < max(1, len(lost_ids)):
+    lost_machines = max(1, len(lost_ids))  # one that was no node has no id
+    has_unmatched_machine = len(tasks) < lost_machines
+    if devices and has_unmatched_machine:
         tasks.append(UNNAMED_DEVICE_TASK)
     if AddedAddresses(repository).all():
         tasks.append(

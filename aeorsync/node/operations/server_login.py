@@ -49,7 +49,7 @@ def sign_in_on_server(url: str, folder: DataFolder, *, name: str | None = None) 
         except OSError as error:
             text = f"{folder.root_key_path} cannot be written: {error.strerror}"
             raise CommandError(text, Exit.DATA_UNUSABLE) from error
-    store_login(url, folder, name=name)
+    store_root_login(url, folder, name=name)
 
 
 def _has_valid_root_key(url: str, folder: DataFolder, authority: Path | None) -> bool:
@@ -65,7 +65,7 @@ def _has_valid_root_key(url: str, folder: DataFolder, authority: Path | None) ->
     return True
 
 
-def store_login(url: str, folder: DataFolder, *, name: str | None = None) -> None:
+def store_root_login(url: str, folder: DataFolder, *, name: str | None = None) -> None:
     """Store a login with the root key in a data folder.
 
     It replaces the login with this name, or else one for the same URL.

@@ -481,7 +481,7 @@ def test_the_recommended_sync_command_has_all_options_of_the_folder(sync: Call) 
     sync(*shlex.split(sync_command(folder))[2:])
     (made,) = FakeFolderSync.instances
     assert (made.root, made.remote_path) == (folder.local, "/docs/50% off")
-    assert made.options == pass_options(folder, folder.max_delete)
+    assert made.options == pass_options(folder)
 
 
 @pytest.mark.parametrize(

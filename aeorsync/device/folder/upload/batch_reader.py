@@ -143,7 +143,7 @@ class BatchReader:
     async def with_modes(self, batch: CommitBatch) -> tuple[CommitBatch, Mapping[str, int] | None]:
         """Read the permission bits that are not known yet, and leave out what is gone by now.
 
-        Without them the commit cannot say who may read or run a file that may be created again.
+        Without them the commit cannot say who may read or run a file that the server creates anew.
         What was read in a directory that is gone is left out too. The server would create that
         directory with default permissions, and the next pass would download it.
         """

@@ -1,12 +1,11 @@
 """The entries of the attention list about a caller's shares, links and keys.
 
 A suspension is listed for whoever can resume it, or waits for that. So is a share, a guest's
-folder or a link whose item is gone (rule *no silent end*):
+folder or a link whose item is gone (rule *no silent end* in ``docs/internals/design.md``):
 
 the item                                entry                reason
 --------                                -----                ------
-was deleted, or moved into a trash or   restore it           the owner may not have noticed
-out of the synced folders                                    that others have lost it
+was deleted, trashed or moved away      restore it           the owner may not have noticed
 cannot be restored                      end the grant        nothing else would help
 has been gone for a week                none                 the deletion was probably meant
 may be in the middle of a save          none for a minute    *a save is an edit*

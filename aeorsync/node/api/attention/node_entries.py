@@ -1,4 +1,4 @@
-"""The entries of the attention list about this node itself, most urgent first.
+"""The entries of the attention list about this node itself.
 
 id                      listed while
 packs-lost              the node lacks packs that it was started without
@@ -23,8 +23,8 @@ search-stopped          the indexer does not run
 They are for administrators, and are sent to the other nodes. Every report of an administrator's
 device asks for them, so each check must be cheap and write nothing.
 
-An entry's command with ``-D`` must run on the server, and is quoted for the server's shell. Any
-other command can run on any computer, and has POSIX quoting.
+An entry's text says if its command must run on the server. A command with ``-D`` is quoted for the
+server's shell, and any other has POSIX quoting.
 """
 
 import threading

@@ -6,7 +6,7 @@ that has failed. A request is needed in these cases:
     node reports     the peer relays other reports than before
                      an inventory has parts that this node lacks
                      the peer has no connection to this node, and so gets no heartbeats from it
-                     a user is waiting for the answer, on this node or on such a peer
+                     a user asks whether the files are safe, on this node or on such a peer
     device reports   this node has new ones, whether from a device or from another peer
                      the peer has no connection to this node, and so cannot send its own
 """
@@ -177,7 +177,7 @@ async def exchange_reports(
 ) -> None:
     """Exchange node reports with a peer, and then missing parts for a limited time.
 
-    A failure is only logged. The reports then grow old, which the answer shows.
+    A failure is only logged. The reports then grow old, which ``aeorsync status`` shows.
     """
     deadline, requests = loop_time() + _TIME_FOR_PARTS_S, 0
     peer_wants: list[bytes] = []
