@@ -13,7 +13,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.config.target import stored_key
 from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import DEFAULT_PORT
-from aeorsync.errors import AeorError, ResponseTimeoutError, UnavailableError
+from aeorsync.errors import AeorError, ResponseTimeoutError, UnavailableError, UntrustedError
 from aeorsync.node.operations.joined_node import find_joined_node
 from aeorsync.node.operations.server_login import sign_in_on_server
 from aeorsync.node.storage.data_folder import DataFolder
@@ -27,7 +27,8 @@ from aeorsync.system.interface.services import ServiceDefinition
 _READY_TIMEOUT_S: Final = 60
 POLL_INTERVAL_S: Final = 0.2
 _PROBE_TIMEOUT_S: Final = 5.0
-_NO_RESPONSE_ERRORS: Final = (UnavailableError, ResponseTimeoutError)
+_NO_RESPONSE_ERRORS: Final = (UnavailableError, ResponseTimeoutError, UntrustedError)
+"""A new node fails every TLS handshake until it has issued its certificate."""
 
 
 def node_service_at(url: str, options: tuple[str, ...] = ()) -> ServiceDefinition:
@@ -109,7 +110,8 @@ async def _wait_until_ready(
 
 async def responds(url: str, *, ca_file: Path | None = None) -> bool:
     """Whether a server responds, even with an error status or an untrusted certificate."""
-    return await _probe(url, "/system/health", ca_file=ca_file) is None
+    error = await _probe(url, "/system/health", ca_file=ca_file)
+    return error is None or isinstance(error, UntrustedError)
 
 
 async def _probe(url: str, path: str, *, ca_file: Path | None = None) -> AeorError | None:
