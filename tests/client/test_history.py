@@ -61,12 +61,3 @@ def test_file_restored_after_a_deletion_is_a_separate_version() -> None:
         ("a", 50, "replaced", 0, "friday"),
         ("d", 9, "deleted", 40, None),
     ]
-
-
-def test_history_works_with_a_server_that_keeps_only_snapshots_and_discarded_versions() -> None:
-    rows = [row("HEAD", "deleted"), row("monday", "added", "a", 10)]
-    past = [RetainedVersion(version="b", mtime=15, given_up_at=20)]
-    assert told(merge_versions(rows, past)) == [
-        ("b", 15, "given up", 20, None),
-        ("a", 10, "deleted", 0, "monday"),
-    ]

@@ -10,13 +10,11 @@ from aeorsync.device.folder.model.events import ProblemReason
 from aeorsync.device.folder.upload import push
 from aeorsync.errors import TooLargeError
 from aeorsync.wire import limits
-from aeorsync.wire.blobs import ConfigReply
 from tests.folder.scenarios import Person, create_and_sync, paths_and_reasons
 from tests.support.messages import assert_mentions
 
 GIB = 1 << 30
 REFUSED = ProblemReason.REFUSED
-CONFIG_OF_OLD_NODE = ConfigReply("blake3_256", 262_144, "chunk:")
 
 
 def grow(who: Person, path: str, size: int) -> None:
@@ -39,13 +37,6 @@ def test_files_over_the_limit_are_not_read_and_other_files_sync(a: Person, b: Pe
     assert b.texts == {"edited": "edited", "small": "small"}
     a.delete("edited", "new")
     assert a.sync().problems == ()
-
-
-def test_a_server_that_announces_no_limit_gets_at_most_10_gib(a: Person) -> None:
-    grow(a, "image", 10 * GIB + 1)
-    with patch("aeorsync.AsyncClient.blob_config", return_value=CONFIG_OF_OLD_NODE):
-        [problem] = a.sync().problems
-    assert_mentions(problem.message, "10 GiB", "upgrade the server")
 
 
 async def test_put_refuses_a_file_over_the_limit_before_reading_it(a: Person) -> None:

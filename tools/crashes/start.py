@@ -28,7 +28,7 @@ from aeorsync.node.storage.signing_key import fingerprint
 from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.wire.peers import JoinReply
+from aeorsync.wire.peers import ClockReply, JoinReply
 from tests.support.cluster.peer import make_response
 from tests.support.timing.loops import run
 from tools.crashes.stories import Moment
@@ -90,7 +90,7 @@ def _dial(
 ) -> PeerClient:
     def reply(request: httpx.Request) -> httpx.Response:
         if request.url.path.endswith("clock"):
-            raise httpx.ConnectError("gone")
+            return make_response(200, msgspec.json.encode(ClockReply(0, 0, 0, 5, 1, "0.6.0")))
         record_admission(Admitted(json.loads(request.content)["node_id"]))
         return make_response(200, msgspec.json.encode(JoinReply(_CLUSTER.to_text(), 5, 7)))
 

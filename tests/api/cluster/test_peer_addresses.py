@@ -92,7 +92,7 @@ def test_an_address_is_called_for_root_but_never_for_an_administrator(
 
 
 def test_the_choices_cover_every_function_that_passes_an_address_to_the_cluster():
-    package = Path(aeorsync.__file__).parent
+    package = Path(aeorsync.__file__).parent / "node"
     callers = set()
     for file in [*package.glob("api/**/*.py"), *package.glob("adapters/**/*.py")]:
         text = file.read_text(encoding="utf-8")
