@@ -129,7 +129,7 @@ def test_batch_upload_accepts_many_chunks_and_compressed_chunks(call: NodeClient
 
 
 @pytest.mark.parametrize("after", ["", chunk_id(b"before").hex(), "x"])
-def test_after_parameter_of_older_clients_is_accepted(common: NodeClient, after: str) -> None:
+def test_any_after_parameter_is_accepted(common: NodeClient, after: str) -> None:
     data = f"after {after}".encode()
     assert upload(common, data, params={"after": after}) == {"created": 1, "exists": 0}
     commit_files(common, file_entry("/after", data))

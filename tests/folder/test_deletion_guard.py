@@ -368,22 +368,6 @@ def test_a_deletion_confirmation_is_synced_in_a_private_folder(
     assert three.names == ["notes", *NOTES]
 
 
-def test_a_node_without_confirmations_still_deletes(
-    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    config = SyncCalls.blob_config
-
-    async def released_config(self: SyncCalls) -> object:
-        self._config = replace(await config(self), confirmations=False)
-        return self._config
-
-    monkeypatch.setattr(SyncCalls, "blob_config", released_config)
-    create_and_sync(a, b, *PHOTOS, *NOTES)
-    a.delete("photos")
-    a.sync(NO_DELETE_LIMIT)
-    assert sync_expecting_hold(b) == {Side.LOCAL: 30}
-
-
 # Everyday work
 
 COMMITS = (

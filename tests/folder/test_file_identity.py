@@ -10,7 +10,6 @@ from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.device.folder.disk import directory_ids
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.upload import push
-from aeorsync.errors import InvalidFieldError
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     Person,
@@ -221,23 +220,6 @@ def test_directories_in_the_ledger_of_a_released_client_get_their_ids(a: Person)
     a.write("delivery/photo", "for Jones")
     a.sync()
     assert delivery("photo") is None
-
-
-def test_a_rename_is_sent_without_origins_to_a_node_that_refuses_them(
-    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    commit = SyncCalls._commit
-
-    async def older(self: SyncCalls, request: Any, *more: Any) -> Any:
-        if request.origins:
-            raise InvalidFieldError("there is no field 'origins'")
-        return await commit(self, request, *more)
-
-    create_and_sync(a, b, "old")
-    monkeypatch.setattr(SyncCalls, "_commit", older)
-    a.move("old", "new")
-    sync(a, b)
-    assert b.texts == {"new": "old"}
 
 
 def test_a_restore_to_before_a_rename_brings_back_only_the_old_name(a: Person) -> None:

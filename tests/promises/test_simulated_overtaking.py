@@ -63,16 +63,6 @@ def test_simulation_counts_overtaking_by_route(route: str) -> None:
     assert set(ended.overtook) == {route, "vote"}
 
 
-@pytest.mark.parametrize(
-    ("route", "old_node", "expected"),
-    [("pull", 0, {"pull"}), ("pull", 1, set()), ("push", 1, set())],
-)
-def test_old_node_is_sent_no_new_fields(route: str, old_node: int, expected: set[str]) -> None:
-    ended = play(during_an_edit([("old", old_node), *ROUTES[route]], SMALL_WRITES))
-    assert ended.failure is None, ended.where
-    assert set(ended.overtook) == expected
-
-
 @pytest.mark.parametrize("route", ROUTES)
 @pytest.mark.parametrize("defect", DEFECTS)
 def test_simulation_detects_a_defect_in_overtaking(defect: str, route: str) -> None:

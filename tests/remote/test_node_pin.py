@@ -13,7 +13,7 @@ from aeorsync.remote.messages import Request
 from tests.support.cluster.peer import make_response
 
 HEADER = "X-AeorSync-Pin"
-OLD_NODE = ""
+UNNAMED = ""
 
 
 class FakeBalancer(httpx.AsyncBaseTransport):
@@ -30,9 +30,9 @@ class FakeBalancer(httpx.AsyncBaseTransport):
         node, path = next(self._nodes), request.url.path
         self.received.append(path)
         await asyncio.sleep(0)
-        is_refused = node != OLD_NODE and request.headers[HEADER] not in {"any", node}
+        is_refused = node != UNNAMED and request.headers[HEADER] not in {"any", node}
         response = make_response(421 if is_refused else 200, node.encode())
-        if node != OLD_NODE:
+        if node != UNNAMED:
             response.headers[HEADER] = node
         if not is_refused:
             self.handled.append((node, path))
@@ -83,8 +83,8 @@ async def test_failover_ends_the_connection_without_sending_an_upload_many_times
     assert balancer.handled == [("1", "/read")]
 
 
-async def test_node_of_an_earlier_release_gets_each_request_once() -> None:
-    balancer = FakeBalancer(repeat(OLD_NODE))
+async def test_server_that_names_no_node_gets_each_request_once() -> None:
+    balancer = FakeBalancer(repeat(UNNAMED))
     await balancer.read()
     await balancer.write()
     assert balancer.received == ["/read", "/write"]

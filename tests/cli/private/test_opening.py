@@ -4,10 +4,8 @@ import shutil
 from unittest.mock import patch
 
 import pytest
-from msgspec.structs import replace
 
 from aeorsync.cli.files import target_folder
-from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.config.settings import Exit
 from aeorsync.core.private.layout import MARKER_CONTENT
 from tests.support.commands.private_folders import fill
@@ -292,22 +290,16 @@ def test_new_private_notes_are_merged_if_one_only_adds_lines(run, root, diary):
     assert (diary.read(path), diary.conflicts()) == (b"# Today\n- dig\n", [])
 
 
-@pytest.mark.parametrize("is_older_node", [False, True])
-def test_a_private_merge_is_labeled_unless_the_node_is_older(run, root, diary, is_older_node):
-    path, config = f"{root}/list.txt", SyncCalls.blob_config
-
-    async def of_node(self):
-        return replace(await config(self), merges=False) if is_older_node else await config(self)
-
+def test_a_private_merge_is_labeled(run, root, diary):
+    path = f"{root}/list.txt"
     base = diary.put(path, b"a\nb\nc\n").etag
     for text in (b"A\nb\nc\n", b"a\nb\nC\n"):
         diary.put(path, text, base=base)
-    with patch.object(SyncCalls, "blob_config", of_node):
-        run("conflicts", "merge", path)
+    run("conflicts", "merge", path)
     assert diary.read(path) == b"A\nb\nC\n"
     history = run("history", path).stdout
     counts = history.count(b"merged"), history.count(b"discarded")
-    assert counts == ((0, 2) if is_older_node else (3, 0))
+    assert counts == (3, 0)
 
 
 def test_a_private_conflict_is_merged_without_sending_its_text(run, root, diary, wire):
