@@ -95,7 +95,8 @@ class ProtocolCheck:
 
 def states_supported_number(headers: Mapping[str, str]) -> bool:
     """Whether the headers of a response prove that the node is supported."""
-    return is_supported(_stated_number(headers), version="")
+    number = _stated_number(headers)
+    return number > 0 and is_supported(number, version="")
 
 
 def find_old_version(health: bytes, headers: Mapping[str, str]) -> str | None:

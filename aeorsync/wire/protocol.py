@@ -20,6 +20,8 @@ _VERSION: Final = lazy_regex(r"(\d{1,4})\.(\d{1,4})\.[\w.+-]{1,40}")
 
 def is_supported(protocol: int, version: str) -> bool:
     """Whether this version works with a node. ``protocol`` is 0 if the node sent none."""
+    if not protocol and not version:
+        return True  # a script, because every release states its version
     return (protocol or _protocol_of_version(version)) >= _OLDEST_SUPPORTED
 
 

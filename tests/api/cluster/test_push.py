@@ -43,7 +43,7 @@ def node(call: NodeClient) -> NodeClient:
 
 
 def header(**fields: object) -> bytes:
-    told = OfferHeader(**{"node_id": SENDER, "database": 5, "protocol": 1, **fields})  # type: ignore[arg-type]
+    told = OfferHeader(**{"node_id": SENDER, "database": 5, **fields})  # type: ignore[arg-type]
     return encode(Frame.HEADER, pack(told))
 
 
@@ -110,10 +110,10 @@ def test_an_offer_of_a_node_before_the_last_release_is_refused_and_recorded(
     connection = member.connections.by_node_id.return_value
     empty_file = entries(item(b"a", b"", content=Content(content_hash(b""), 0, 0, b"")))
     sentence = "nas runs 0.5.0. Upgrade it; nothing was changed."
-    reply = offer(node, empty_file, protocol=0, version="0.5.0")
+    reply = offer(node, empty_file, version="0.5.0")
     assert (reply.status_code, reply.json()["error"]) == (503, sentence)
     assert (files(node.repository), connection.old_offer_reason) == ({}, sentence)
-    assert offer(node, empty_file, protocol=0, version="0.6.0").json()["applied"] == 1
+    assert offer(node, empty_file, version="0.6.0").json()["applied"] == 1
     assert connection.old_offer_reason is None
 
 
