@@ -429,7 +429,7 @@ def make_repository(folder: Path, source: random.Random, pattern: str) -> list[s
             target = folder / path.relative_to(SOURCE)
             target.write_text(f"{target.read_text()}# {source.random()}\n")
         git("mv", "core" if number == 1 else "wire", f"renamed{number}")
-        git("rm", "-rqf", "storage" if number == 1 else "cluster")
+        git("rm", "-rqf", "client" if number == 1 else "remote")
         git("add", "-A")
         git("commit", "-qm", f"branch {number}")
     return ["b0", "b1", "b2"]

@@ -15,7 +15,7 @@ from tools.folders.rounds import Size, World
     ("seed", "size"),
     [
         (1, Size(folders=2, servers=1, acts=30, with_programs=False)),
-        (2, Size(folders=3, servers=2, acts=25, source="*/*.py")),
+        (2, Size(folders=3, servers=2, acts=25, source="**/[a-d]*.py")),
     ],
     ids=["two folders, one server", "three folders, two servers, git and tar"],
 )
