@@ -29,6 +29,7 @@ from aeorsync.device.setup.redeemed_code import RedeemedCode
 from aeorsync.errors import (
     AeorError,
     BadRequestError,
+    TooOldError,
     UnauthorizedError,
     UnavailableError,
     UntrustedError,
@@ -199,6 +200,8 @@ async def _redeem_at_first_url(
         except UnauthorizedError as error:
             text = _describe_refusal(url, error, is_known_cluster=bool(logins))
             raise CommandError(text, Exit.NODE_REFUSED) from error
+        except TooOldError as error:
+            raise CommandError(error.message, Exit.NODE_UNREACHABLE) from error
         except UnavailableError as error:
             if url == urls[-1]:
                 raise _unreachable_error(url, error) from error

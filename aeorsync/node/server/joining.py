@@ -38,6 +38,7 @@ from aeorsync.errors import (
     ConflictError,
     NotFoundError,
     StartupError,
+    TooOldError,
     UnavailableError,
     WouldMergeError,
 )
@@ -142,6 +143,8 @@ class Joiner:
             except UnconfirmedJoinError as error:
                 raise UnavailableError(error.message) from error
             except StartupError as error:
+                if isinstance(error.__cause__, TooOldError):  # it says that nothing was changed
+                    raise TooOldError(error.message) from error
                 kind = BadRequestError if error.exit_code == EXIT_REFUSED else UnavailableError
                 raise kind(f"{error.message}; nothing was changed") from error
 

@@ -146,6 +146,13 @@ def test_commands_stop_at_an_older_node_and_change_nothing(too_old, tmp_path):
         ):
             output = laptop.run(*words, *old.client_flags, code=10).stderr
             assert " ".join(output.split()) == f"error: {old.url} {SENTENCE}"
+        accept = "accept", f"127.0.0.1:{old.port}", "7-river-lamp", tmp_path / "f", "--no-service"
+        assert SENTENCE in " ".join(laptop.run(*accept, code=10).stderr.split())
+        with NodeProcess(tmp_path / "running") as running:
+            reply = running.request(
+                "POST", "/sync/joining", json={"address": old.url, "key": old.key}
+            )
+            assert reply.json()["error"] == f"cannot join: {old.url} {SENTENCE}"
         assert SENTENCE in " ".join(laptop.sync(code=10).stdout.split())
         assert SENTENCE in refused_start(8, tmp_path / "ours", *old.join_flags)
         assert laptop.files() == {"mine": b"mine"}
@@ -169,6 +176,7 @@ def test_an_older_peer_stays_disconnected_until_it_is_upgraded(too_old, tmp_path
 
         wait_until(troubles)
         assert troubles() == [f"nas {SENTENCE}"]
+        assert desk.log.count(SENTENCE) == 1
         desk.put("/from-desk")
         nas.put("/from-nas")
         wait_until(lambda: SENTENCE in (nas.link(desk)["sync_status"]["last_error"] or ""))

@@ -303,7 +303,10 @@ class PeerConnection:
         if self.is_unreachable:
             self.unanswered_attempts += 1
         self.may_be_https = isinstance(error, HttpsExpectedError)
-        self._too_old_reason = error.message if isinstance(error, TooOldError) else None
+        too_old_reason = error.message if isinstance(error, TooOldError) else None
+        if too_old_reason not in {None, self._too_old_reason}:
+            _log.warning("peer is too old", peer=self.record.address, why=too_old_reason)
+        self._too_old_reason = too_old_reason
         self.is_working.clear()
         self.may_skip_turn.clear()
         self.is_forced = False
