@@ -47,6 +47,7 @@ CORE: Final = (
 """These show that real nodes and commands start, sync and stop."""
 LANDING: Final = (
     "api/accounts",
+    "nodes/cluster/test_mixed_versions.py",
     "nodes/test_counts.py",
     "promises/test_matrix.py",
     "promises/test_noninterference.py",
