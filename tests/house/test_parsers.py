@@ -101,6 +101,7 @@ ANSWERS = {
     "client.call", "client.calls.events", "client.calls.reads", "client.calls.sync",
     "client.calls.writes", "remote.peer", "remote.admin", "remote.connection",
     "remote.messages", "remote.invitations", "cluster.push_receiver", "api.files.search",
+    "remote.protocol_check",
 }  # fmt: skip
 
 

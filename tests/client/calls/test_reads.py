@@ -186,10 +186,7 @@ def test_a_download_without_progress_eventually_fails() -> None:
     assert 10 < len(server.asked) < 50
 
 
-HEAD = (
-    b"HTTP/1.1 200 OK\r\nX-AeorSync-Protocol: 1\r\n"
-    b"X-AeorDB-Type: file\r\nX-AeorDB-Size: 6\r\nContent-Length: 6\r\n\r\n"
-)
+HEAD = b"HTTP/1.1 200 OK\r\nX-AeorDB-Type: file\r\nX-AeorDB-Size: 6\r\nContent-Length: 6\r\n\r\n"
 
 
 async def test_a_range_is_correct_if_a_proxy_sends_the_whole_file() -> None:
@@ -199,7 +196,11 @@ async def test_a_range_is_correct_if_a_proxy_sends_the_whole_file() -> None:
 
 async def test_cancelled_read_consumes_no_bytes() -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        if b"Range" in await reader.readuntil(b"\r\n\r\n"):
+        request = await reader.readuntil(b"\r\n\r\n")
+        if request.startswith(b"GET /system/health"):
+            writer.write(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 19\r\n\r\n")
+            writer.write(b'{"version":"0.6.0"}')
+        elif b"Range" in request:
             writer.write(b"HTTP/1.1 206 Part\r\nContent-Length: 3\r\n\r\ndef")
         else:
             writer.write(HEAD + b"abc")
