@@ -47,6 +47,9 @@ def collect_garbage(
     folder: DataFolder, progress: Progress, *, dry_run: bool, deleted: bool
 ) -> CollectionResult:
     """Remove unreferenced chunks and tree nodes to free disk space."""
+    if is_backup(folder.path):
+        reason = f"{folder.path} is a backup, which can have content that its node has lost"
+        raise refusal(reason, "Collect garbage on the node; the next backup run follows it")
     with _open_repository(folder) as repository:
         collector = GarbageCollector(repository, SystemClock())
         return collector.run(dry_run=dry_run, deleted=deleted, progress=progress)

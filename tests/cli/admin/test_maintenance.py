@@ -9,6 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from aeorsync.config.settings import Exit
+from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import join
 from aeorsync.node.storage.changes.operations import FileState, put_file
 from aeorsync.node.storage.snapshots.snapshots import SNAPSHOTS
@@ -18,6 +19,7 @@ from tests.support.cluster.cycles import remove
 from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.in_process import Call
 from tests.support.messages import assert_mentions
+from tests.support.storage.backups import back_up, opened, write_files
 from tests.support.storage.no_history import keep_no_versions
 from tests.support.storage.repositories import entry_at, files, open_repository, put, take_snapshot
 
@@ -51,6 +53,16 @@ def test_gc_dry_run_reports_what_gc_then_collects(aeorsync: Call, data: Path) ->
     assert "1 chunks" in done.out
     assert "collected" in done.out
     assert json.loads(aeorsync("gc", "-D", data, "--json").out)["chunks"] == 0
+
+
+def test_gc_leaves_a_backup_alone(aeorsync: Call, tmp_path: Path) -> None:
+    """A backup can have the only copy of content that the node has lost."""
+    data, backup = write_files(tmp_path / "data", {"/a.txt": b"old"}), tmp_path / "usb"
+    back_up(write_files(data, {"/a.txt": b"new"}), backup)
+    refused = aeorsync("gc", "-D", backup, "--deleted", code=Exit.DATA_UNUSABLE)
+    assert_mentions(refused.err, "is a backup", "nothing was changed")
+    with opened(backup) as copy:
+        assert copy.store.peek([chunk_id(b"old")])
 
 
 def test_verify_has_an_exit_code_of_its_own_for_damage(aeorsync: Call, data: Path) -> None:
