@@ -5,6 +5,7 @@ import os
 import shutil
 import time
 from collections.abc import Callable
+from contextlib import AsyncExitStack
 from pathlib import Path
 from unittest.mock import patch
 
@@ -13,11 +14,14 @@ from msgspec.structs import replace
 
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import parse
+from aeorsync.device.folder.disk.root import RootGoneError
+from aeorsync.device.folder.guard.deletion_guard import DeletionGuard
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.local_checks import state_reset
 from aeorsync.device.folder.model.events import ProblemReason
 from aeorsync.device.folder.model.local import TIMESTAMP_RESOLUTION_NS
 from aeorsync.device.folder.model.options import Options
+from aeorsync.errors import UnavailableError
 from aeorsync.node.storage.maintenance.collector import GarbageCollector
 from aeorsync.system import files
 from aeorsync.system.linux import files as linux_files
@@ -93,6 +97,40 @@ def test_a_folder_restored_from_backup_deletes_and_reverts_nothing(
     restore_snapshot(tmp_path / "snapshot", a)
     sync(a, b, a)
     assert a.texts == b.texts == {"old": "old 2", "older": "older 3", "new": "new", "same": "same"}
+
+
+@pytest.mark.parametrize("client", ["was killed", "failed in its pass", "keeps running"])
+def test_a_rollback_is_noticed_seconds_after_the_snapshot(
+    a: Person, b: Person, tmp_path: Path, loop: asyncio.Runner, client: str
+) -> None:
+    create_and_sync(a, b, "old")
+    b.write("first", "first")
+    b.sync()
+    session = AsyncExitStack()
+    folder = loop.run(session.enter_async_context(a.opened()))
+    loop.run(folder.run_once())
+    shutil.copytree(a.path, tmp_path / "snapshot")
+    b.write("old", "old 2")
+    b.write("new", "new")
+    b.sync()
+    if client == "failed in its pass":
+        failing = patch.object(DeletionGuard, "finish", side_effect=UnavailableError("offline"))
+        with failing, pytest.raises(UnavailableError):
+            loop.run(folder.run_once())
+    else:
+        loop.run(folder.run_once())
+    assert a.read("old") == "old 2"
+
+    restore_snapshot(tmp_path / "snapshot", a)
+    if client == "keeps running":
+        with pytest.raises(RootGoneError, match="rolled back"):  # the service then opens it again
+            loop.run(folder.run_once())
+        loop.run(session.aclose())
+    else:
+        with patch.object(state_reset, "increment_generation"):  # a killed client writes nothing
+            loop.run(session.aclose())
+    sync(a, b, a)
+    assert a.texts == b.texts == {"old": "old 2", "first": "first", "new": "new"}
 
 
 def test_a_ledger_restored_from_backup_restores_and_deletes_nothing(a: Person, b: Person) -> None:

@@ -82,8 +82,6 @@ REMOTE_RECHECK_S: Final = 10.0
 _HELD_RECHECK_S: Final = 60.0
 _REFILL_POLL_S: Final = 3.0
 _RETRY_DELAY_S: Final = 0.05
-_GENERATION_INTERVAL_S: Final = 60.0
-"""The minimum interval between increments of the generation, except on closing."""
 _MODULES_FOR_CHANGES: Final = (
     "aeorsync.client.calls.inline",
     "aeorsync.device.folder.lending.lender",
@@ -145,8 +143,6 @@ class FolderSync:
         self.ledger = ledger
         self._clock = SystemClock() if clock is None else clock
         self._pair: SyncPair | None = None
-        self._generation_incremented_at = -_GENERATION_INTERVAL_S
-        """Monotonic time of the last increment of the folder's generation."""
         self._pace = Pace()
         self._watcher: FolderWatcher | None = None
         self._has_synced_since_full_pass = True
@@ -213,8 +209,8 @@ class FolderSync:
         that recovers this way passes its own ``retry`` and uses it for its own delays too.
 
         Raises:
-            RootGoneError: The folder is gone or was replaced by another one.
-            RecordsLostError: The ledger was deleted. Reopening the folder starts a fresh sync.
+            RootGoneError: The folder is gone, was replaced by another one, or was rolled back.
+            LedgerLostError: The ledger was deleted. Reopening the folder starts a fresh sync.
             AeorError: The server rejects the key, or reports another permanent error.
         """
         # Imported here, because a single run does not need them.
@@ -491,9 +487,14 @@ class FolderSync:
             await blocking.run(self._follow_lending_request, report)
         async with nullcontext() if self._on_demand is None else self._on_demand.pass_lock:
             await synced_path.select_path(self._open_pair, report)
-            remaining = await SyncPass(
+            sync_pass = SyncPass(
                 self._open_pair, scan_scope, report, run.stats, run.urgent_changes
-            ).run()
+            )
+            try:
+                remaining = await sync_pass.run()
+            except BaseException:  # it may have synced some paths, and has no outcome
+                await blocking.run_shielded(self._record_generation, run)
+                raise
         run.needs_full_pass = remaining.needs_full_pass
         return remaining
 
@@ -527,9 +528,7 @@ class FolderSync:
 
     def _record_outcome(self, run: SyncRun) -> Outcome:
         pair, stats = self._open_pair, run.stats
-        pair.is_generation_current = pair.is_generation_current and not stats.has_synced
-        if self._clock.monotonic() >= self._generation_incremented_at + _GENERATION_INTERVAL_S:
-            self._increment_generation()
+        self._record_generation(run)
         seconds = self._clock.monotonic() - min(run.began, stats.transfers_began)
         outcome = stats.to_outcome(seconds, len(pair.ledger.journal.conflicts))
         if self.options.dry_run:
@@ -575,22 +574,24 @@ class FolderSync:
                     journal.last_full_pass_ms = self._full_pass_ms
                     self._has_synced_since_full_pass, self._full_pass_ms = False, 0
 
+    def _record_generation(self, run: SyncRun) -> None:
+        if run.stats.has_synced:
+            self._open_pair.is_generation_current = False
+        self._increment_generation()
+
     def _increment_generation(self) -> None:
         """Increment the generation of the folder and its ledger if anything was synced. Blocking.
 
         Without this, the next run could mistake an older state of either one for the current
-        state.
+        state. After a rollback, the two stay different until a pass has compared both sides.
         """
         pair = self._open_pair
-        if pair.is_generation_current or self.options.dry_run:
+        if pair.is_generation_current or pair.is_rolled_back or self.options.dry_run:
             return
         if key := generation_key(pair.ledger, pair.scope):
             with suppress(AeorError, OSError):
                 state_reset.increment_generation(pair.root, pair.ledger, key)
-                pair.is_generation_current, self._generation_incremented_at = (
-                    True,
-                    self._clock.monotonic(),
-                )
+                pair.is_generation_current = True
 
     # Opening
 

@@ -16,7 +16,7 @@ this also applies to files that others have deleted and to leftover copies of re
 After any other fresh start, `guard.stale_copies` finds the files that others have deleted.
 
 A rollback is detected by the *generation*. The folder and the ledger both store it, and it is
-incremented in both after changes:
+incremented in both after every pass that has synced something:
 
     the folder's generation    meaning
     -----------------------    -------
@@ -25,8 +25,7 @@ incremented in both after changes:
     is lower or missing        the folder is older than the ledger
 
 Each generation is keyed by cluster and remote path, so a folder that is synced with two servers
-has two. A snapshot from the minute before the last increment is mistaken for the current state. If
-the disk cannot store the generation, a rollback cannot be detected.
+has two. If the disk cannot store the generation, a rollback cannot be detected.
 """
 
 from collections.abc import Collection, Container, Iterable, Mapping
@@ -391,8 +390,22 @@ def compare_generations(root: SafeRoot, ledger: Ledger, key: str) -> RelativeAge
     return RelativeAge.LEDGER_OLDER if is_later else RelativeAge.FOLDER_OLDER
 
 
+def has_earlier_generation(root: SafeRoot, ledger: Ledger, key: str) -> bool:
+    """Whether a folder shows a lower generation than its ledger. Blocking.
+
+    This is the test for a folder that is being synced. Its generation may be unreadable for a
+    moment, or be raised by another computer that syncs the same network share.
+    """
+    name, *known = (ledger.journal.generation or "").split(" ")
+    if not key or name != key:
+        return False
+    with root.open_directory() as top:
+        found = _read_generation(top.handle, key)
+    return 0 < _generation_number(found) < _generation_number(known[0])
+
+
 def increment_generation(root: SafeRoot, ledger: Ledger, key: str) -> None:
-    """Durably increment the generation of the folder and its ledger. Blocking."""
+    """Increment the generation of the folder and its ledger. Blocking."""
     name, *known = (ledger.journal.generation or "").split(" ")
     last = known[-1] if name == key else ""
     with root.open_directory() as top:
@@ -404,7 +417,8 @@ def increment_generation(root: SafeRoot, ledger: Ledger, key: str) -> None:
         # After a crash between the two writes, both generations are accepted.
         ledger.journal.generation = f"{key} {last} {following}" if last else None
         is_written = _write_generation(top, key, following)
-    ledger.journal.generation = f"{key} {following}" if is_written else None
+    with ledger.transaction(durable=False):  # a power failure is such a crash
+        ledger.journal.generation = f"{key} {following}" if is_written else None
 
 
 def _generation_number(generation: str) -> int:

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from aeorsync.core.reconcile import Direction
 from aeorsync.device.folder.context import PassContext
+from aeorsync.device.folder.disk.root import RootGoneError
 from aeorsync.device.folder.disk.temp_cleanup import (
     clean_temp_files,
     delete_obsolete_partials,
@@ -257,7 +258,9 @@ class ChangeCollector:
         selection.forget_unused_paths(self._context)
         deselected = selection.later_paths(self._ledger.journal, self._options.exclude)
         self._rules = rules.with_exclusions([*self._exclusions, *deselected])
-        if not self._pair.ledger_checked:
+        if self._pair.ledger_checked:
+            self._require_not_rolled_back()
+        else:
             if self._options.direction is not Direction.PUSH:
                 self._pair.may_server_be_joining = joining_node.needs_check(self._ledger.journal)
             self._discard_unreliable_state()
@@ -273,6 +276,19 @@ class ChangeCollector:
         self._needs_listing = journal.cursor is None
         if (announced := self._scan_scope.announced) and self._pair.mount is None:
             self._inline_contents = select_inline_contents(self._pair, announced, self._exclusions)
+
+    def _require_not_rolled_back(self) -> None:
+        """Stop if the folder was rolled back while it was open. Opening it again resets it."""
+        pair = self._pair
+        if pair.is_rolled_back or not pair.is_generation_current:
+            return  # the generations are known to differ
+        key = state_reset.generation_key(pair.ledger, pair.scope)
+        if state_reset.has_earlier_generation(pair.root, pair.ledger, key):
+            pair.is_rolled_back = True
+            raise RootGoneError(
+                f"{pair.root.path} was rolled back to an earlier state. The next sync compares "
+                "both sides again, and downloads the newer versions"
+            )
 
     def _discard_unreliable_state(self) -> None:
         pair, ledger = self._pair, self._ledger
