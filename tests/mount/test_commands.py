@@ -23,6 +23,8 @@ from tests.support.loopback.ports import REFUSING_URL
 from tests.support.loopback.relay import Relay
 from tests.support.nodes.idle import await_idle
 from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.seeded import seeded_bytes
+from tests.support.storage.rot import rot
 
 PASSPHRASE = "a long enough passphrase"
 _ROOTS = (f"/area {number}" for number in count())
@@ -429,6 +431,25 @@ def test_forget_keeps_pinned_files_until_the_server_confirms_that_it_has_them(
     assert "only on this disk: a.txt" in " ".join(refusal.split())
     node.put(f"{root}/a.txt", b"a.txt")
     mount.run("mount", "forget", mount.path)
+
+
+@pytest.mark.parametrize("is_pinned", [False, True], ids=["cached", "pinned"])
+def test_forget_keeps_a_file_whose_copy_on_the_server_has_rotted(
+    node: NodeProcess, root: str, prepared: MountProcess, *, is_pinned: bool
+) -> None:
+    photo = seeded_bytes(300_000)
+    node.put(f"{root}/photo.jpg", photo)
+    prepared.start()
+    prepared.await_in_sync()
+    if is_pinned:
+        prepared.run("mount", "pin", prepared.path / "photo.jpg")
+    assert (prepared.path / "photo.jpg").read_bytes() == photo
+    assert (prepared.path / "a.txt").read_bytes() == b"a.txt"
+    assert prepared.stop() == Exit.OK
+    node.put(f"{root}/a.txt", b"an edit does not make the cached version precious")
+    rot(node.data, photo)
+    refusal = prepared.run("mount", "forget", prepared.path, code=Exit.PROBLEMS).stderr
+    assert "only on this disk: photo.jpg." in " ".join(refusal.split())
 
 
 # Private folders and the past

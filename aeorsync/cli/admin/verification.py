@@ -31,7 +31,7 @@ def print_verification(data: Path, verification: Verification, *, repair: bool) 
             print_text(_advise_on_backup(repair=repair, is_database_damaged=is_database_damaged))
         return
     if result.count:
-        print_text(_advise_on_node(repair=repair))
+        print_text(_advise_on_node(result, repair=repair))
     _recommend_backup(data, result)
 
 
@@ -79,10 +79,15 @@ def _advise_on_backup(*, repair: bool, is_database_damaged: bool) -> str:
     return "Repeat this with --repair and then update the backup, or make a new one."
 
 
-def _advise_on_node(*, repair: bool) -> str:
+def _advise_on_node(result: VerificationResult, *, repair: bool) -> str:
     if repair:
         return (
             "Start the node to fetch the damaged data from its peers, or upload the files again."
+        )
+    if result.quarantined:
+        return (
+            "The damaged data no longer counts as a copy, and the node fetches it from its peers "
+            "once it runs. --repair also fixes what it can locally."
         )
     return "--repair fixes what it can locally and lets the node fetch the rest from its peers."
 

@@ -23,9 +23,9 @@ from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.ledger.registry import StatusRecord
 from aeorsync.device.folder.model.events import Side
 from aeorsync.device.folder.on_demand.lost import recover_from_cache
-from aeorsync.device.mount.cached_files import read_cached_file
+from aeorsync.device.mount.cached_files import list_cached_files, read_cached_file
 from aeorsync.device.service.folder_list import user_pauses
-from aeorsync.device.service.free_space import find_local_only
+from aeorsync.device.service.free_space import find_local_only, find_unproven_cached
 from aeorsync.device.service.mount_point import find_mount, mounts_containing, parse_real_path
 from aeorsync.device.service.mounts import MountPoint, MountState, remove_tree
 from aeorsync.device.service.unsent import (
@@ -177,8 +177,13 @@ def _require_all_uploaded(state: MountState) -> None:
 
 
 def _explain_unconfirmed_files(state: MountState) -> str:
-    """Say why pinned or uploaded files may be the last copies; empty if the server has them."""
-    if not find_backing_files(state):
+    """Say why the files on this disk may be the last copies; empty if the server can read them."""
+    backing_files, cached = find_backing_files(state), {}
+    if state.record.has_ledger:
+        # Without its names, the cache is useless.
+        with suppress(CorruptError), Ledger(state.record.ledger, read_only=True) as ledger:
+            cached = list_cached_files(state.cache, ledger)
+    if not (backing_files or cached):
         return ""
     settings = state.settings
     remote = RemoteLocation(settings.url, TreePath(settings.path))
@@ -189,7 +194,10 @@ def _explain_unconfirmed_files(state: MountState) -> str:
     )
     try:
         folder = SyncFolder(state.backing, remote, settings.profile)
-        local_only = asyncio.run(find_local_only(folder, state.record))
+        local_only = asyncio.run(find_local_only(folder, state.record)) if backing_files else []
+        unproven = (
+            asyncio.run(find_unproven_cached(folder, state.record, cached)) if cached else []
+        )
         with Ledger(state.record.ledger, read_only=True) as ledger:
             copies = ledger.conflict_copies()
     except AeorError as error:
@@ -198,7 +206,7 @@ def _explain_unconfirmed_files(state: MountState) -> str:
             f"The server could not confirm that it has the files on this disk: {cause}. {advice}"
         )
     in_conflict = {*copies, *(copy.path for copy in copies.values())}
-    if paths := [one.path for one in local_only if one.path not in in_conflict]:
+    if paths := [one.path for one in local_only if one.path not in in_conflict] + unproven:
         return f"Some files may exist only on this disk: {list_some(paths)}. {advice}"
     return ""
 

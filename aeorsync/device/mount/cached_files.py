@@ -4,6 +4,8 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.local import SyncedState
 from aeorsync.device.mount.cache import BlockCache, block_count, block_length
 
 
@@ -14,3 +16,15 @@ def read_cached_file(directory: Path, content: bytes, size: int) -> Iterator[mem
         if (block := cache.get(content, number, block_length(size, number))) is None:
             return
         yield block
+
+
+def list_cached_files(directory: Path, ledger: Ledger) -> dict[str, SyncedState]:
+    """Return the online-only files whose blocks are all cached, by path."""
+    cache = BlockCache(directory, sys.maxsize)
+    return {
+        path: synced
+        for path, synced in ledger.synced_below()
+        if synced.fingerprint.is_online
+        and synced.fingerprint.size
+        and cache.is_complete(synced.content, synced.fingerprint.size)
+    }

@@ -5,7 +5,7 @@ A client that watches the folder closes it meanwhile (`folder.ledger.pause`).
 
 import asyncio
 import dataclasses
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Final
@@ -27,6 +27,7 @@ from aeorsync.device.folder.ledger.lock import PairLock, lock_path
 from aeorsync.device.folder.ledger.private_key import read_key
 from aeorsync.device.folder.ledger.registry import FolderRecord
 from aeorsync.device.folder.lending.switch import is_lending
+from aeorsync.device.folder.model.local import SyncedState
 from aeorsync.device.folder.model.remote import RemoteScope, Server
 from aeorsync.device.service.pass_options import pass_options
 from aeorsync.device.service.user_records import find_folder_record, record_of, user_registry
@@ -69,6 +70,18 @@ async def find_local_only(
     whole = replace(folder, exclude=("*",))
     async with _open_freer(whole, record, inner_folders, dry_run=True) as freer:
         return await freer.find_local_only()
+
+
+async def find_unproven_cached(
+    folder: SyncFolder, mount_record: FolderRecord, cached: Mapping[str, SyncedState]
+) -> list[str]:
+    """Return those ``cached`` files of a mount whose copy on the server is damaged or lost.
+
+    Raises:
+        AeorError: The mount's records or its server cannot be used now.
+    """
+    async with _open_freer(folder, mount_record, set(), dry_run=True) as freer:
+        return await freer.find_unproven(cached)
 
 
 @asynccontextmanager

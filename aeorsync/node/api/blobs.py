@@ -1,7 +1,7 @@
 """``/blobs/*``: resumable file uploads by chunk.
 
     GET   /blobs/config           the chunking parameters
-    POST  /blobs/check            which chunks the node already has
+    POST  /blobs/check            which chunks the node already has, or can read intact
     PUT   /blobs/chunks/{hash}    upload one chunk
     POST  /blobs/chunks           upload many chunks, in frames
     GET   /blobs/{hash}           download one chunk, or a file by its identity hash
@@ -83,12 +83,14 @@ from aeorsync.node.storage.content.assembly import Taken
 from aeorsync.node.storage.content.files import LostChunkError
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.store.base import StoredChunk
+from aeorsync.node.storage.store.checking import find_damaged_chunks, quarantine_indexed
 from aeorsync.node.storage.store.compression import PLAIN, compress_chunk, unpack
 from aeorsync.runtime import blocking, machine
 from aeorsync.wire import framing, limits
 from aeorsync.wire.blobs import (
     CHUNK_PREFIX,
     HASH_ALGORITHM,
+    MAX_CHECKED_HASHES,
     BatchReply,
     CheckReply,
     CheckRequest,
@@ -106,7 +108,7 @@ from aeorsync.wire.framing import Kind
 from aeorsync.wire.headers import REMAINING_BYTES_HEADER
 from aeorsync.wire.limits import MIB
 from aeorsync.wire.protocol import PROTOCOL
-from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
+from aeorsync.wire.sync import CHUNKS_HEADER, FRAMES_TYPE, IDS_TYPE
 
 _PREDECESSOR_WAIT_S: Final = 0.05
 _MIN_WAITING_BYTES: Final = 4 << 20
@@ -146,7 +148,15 @@ async def get_chunking_config(call: Call) -> Json[ConfigReply]:
     access=Audience.USER,
     request=CheckRequest,
     media=(IDS_TYPE,),
-    parameters=(text_header("Content-Type", f"{IDS_TYPE} for concatenated raw ids."),),
+    parameters=(
+        text_header("Content-Type", f"{IDS_TYPE} for concatenated raw ids."),
+        Parameter(
+            CHUNKS_HEADER,
+            {"enum": ["checked"]},
+            f"For JSON only. Makes the node read each of up to {MAX_CHECKED_HASHES} chunks.",
+            "header",
+        ),
+    ),
     errors=(OverloadedError,),
 )
 async def check_chunks(call: Call) -> Json[CheckReply] | Response:
@@ -165,11 +175,18 @@ async def check_chunks(call: Call) -> Json[CheckReply] | Response:
             return Response(needed, media_type=IDS_TYPE)
         memory.reserve_for_json(body)
         names = await blocking.run(_requested_hashes, call, body)
+        must_read = call.request.headers.get(CHUNKS_HEADER) == "checked"
+        if must_read and len(names) > MAX_CHECKED_HASHES:
+            raise BadRequestError(f"the node reads at most {MAX_CHECKED_HASHES} chunks at a time")
         held = await _pin_chunks(call, set(names.values()))
+        if must_read:
+            store = call.node.repository.store
+            damaged = await blocking.run(find_damaged_chunks, store, held)
+            await blocking.run(quarantine_indexed, store, damaged)
+            held -= damaged
         have = [text for text, name in names.items() if name in held]
-        return json_response(
-            CheckReply(have, [text for text, name in names.items() if name not in held])
-        )
+        lacking = [text for text, name in names.items() if name not in held]
+        return json_response(CheckReply(have, lacking, must_read or msgspec.UNSET))
 
 
 def _requested_hashes(call: Call, body: bytes) -> dict[str, bytes]:

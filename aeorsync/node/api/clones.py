@@ -25,6 +25,7 @@ from aeorsync.errors import (
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.api.web.endpoint import Audience, Call, Json, Routes, json_response
+from aeorsync.node.storage.store.checking import find_damaged_chunks, quarantine_indexed
 from aeorsync.node.storage.store.clone_records import ChunkRun
 from aeorsync.node.storage.store.disk_space import disk_write_error, is_full
 from aeorsync.node.storage.store.embedded import EmbeddedStore
@@ -186,8 +187,10 @@ class _Borrower:
 
     def _examine(self, source: int, piece: _Piece) -> PieceResult:
         if piece.is_suspect and self._is_usable(piece):
-            with suppress(OSError):
+            try:
                 self._store.clones.check_shared(source, piece.start, piece.chunks)
+            except OSError:  # the system does not say which blocks are shared, so any may be
+                quarantine_indexed(self._store, find_damaged_chunks(self._store, piece.ids))
             if self._is_damaged(source, piece):
                 return PieceResult(PieceState.DAMAGED, piece.size)
         shared = self._find_shared(source, piece)

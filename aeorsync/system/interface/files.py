@@ -367,8 +367,11 @@ class Files(Protocol):
         On macOS this flushes the drive's cache, which is too slow to do for each file.
         """
 
-    def drop_cache(self, descriptor: int) -> None:
-        """Make the next reads of a synced file come from the disk, if the system can."""
+    def drop_cache(self, descriptor: int, offset: int = 0, size: int = 0) -> None:
+        """Make the next reads of a synced file come from the disk, if the system can.
+
+        A ``size`` of 0 means the rest of the file.
+        """
 
     def start_writeback(self, descriptor: int, offset: int, size: int) -> None:
         """Ask the system to start writing a range, so that a later sync has less to wait for.

@@ -32,8 +32,8 @@ def finish_batch(descriptor: int) -> None:
     """Do nothing: each ``fsync`` has flushed the drive's cache."""
 
 
-def drop_cache(descriptor: int) -> None:
-    os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+def drop_cache(descriptor: int, offset: int = 0, size: int = 0) -> None:
+    os.posix_fadvise(descriptor, offset, size, os.POSIX_FADV_DONTNEED)
 
 
 def start_writeback(descriptor: int, offset: int, size: int) -> None:

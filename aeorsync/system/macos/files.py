@@ -99,7 +99,7 @@ def ensure_next_write_updates_times(descriptor: int) -> None:
     """Do nothing: without leases, every file would have to be flushed."""
 
 
-def drop_cache(descriptor: int) -> None:
+def drop_cache(descriptor: int, offset: int = 0, size: int = 0) -> None:
     """Do nothing: reads may still come from the cache."""
 
 

@@ -336,7 +336,7 @@ def finish_batch(descriptor: int) -> None:
     """Do nothing: each flush has already emptied the drive's cache."""
 
 
-def drop_cache(descriptor: int) -> None:
+def drop_cache(descriptor: int, offset: int = 0, size: int = 0) -> None:
     """Do nothing: reads may still come from the cache."""
 
 

@@ -70,9 +70,20 @@ def test_verify_has_an_exit_code_of_its_own_for_damage(aeorsync: Call, data: Pat
     corrupt_pack_file(data)
     found = aeorsync("verify", "-D", data, "--json", code=20)
     assert [f["path"] for f in json.loads(found.out)["findings"]] == ["/b.txt"]
-    people = aeorsync("verify", "-D", data, "--repair", code=20)
-    assert "/b.txt" in people.out
-    assert "1 quarantined" in people.out
+    assert "/b.txt" in aeorsync("verify", "-D", data, "--repair", code=20).out
+
+
+@pytest.mark.parametrize("flags", [(), ("--repair",)])
+def test_damage_that_verify_finds_no_longer_counts_as_a_copy(
+    aeorsync: Call, data: Path, flags: tuple[str, ...]
+) -> None:
+    corrupt_pack_file(data)
+    found = aeorsync("verify", "-D", data, "--json", *flags, code=20)
+    assert json.loads(found.out)["quarantined"] == 1
+    name = chunk_id(b"b " * 100)
+    with opened(data) as repository:
+        assert repository.missing_chunks([name]) == {name}
+        assert repository.lost_chunks.is_lost(name)
 
 
 def test_a_damaged_path_is_printed_in_full_with_its_snapshot(

@@ -7,19 +7,32 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from blake3 import blake3
 
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.device.folder.ledger.registry import FolderRecord
 from aeorsync.device.folder.lending.switch import request_lending
+from aeorsync.errors import ConflictError
+from aeorsync.runtime import machine
 from tests.folder.scenarios import NO_DELETE_LIMIT, Person
 from tests.support.disks import mounts
 from tests.support.nodes.processes import NodeProcess, await_peer_connections, wait_until
+from tests.support.processes.patches import patched
 from tests.support.seeded import seeded_bytes
 
 SMALL, LARGE = 500_000, 20_000_000
 PATH = "/files/cat.jpg"
+NO_EXTENTS = """
+from aeorsync.node.storage.store.clones import Clones
+
+def refuse(*_):
+    raise OSError(95, "Operation not supported")
+
+Clones.find_shared = refuse
+"""
 
 
 @pytest.fixture
@@ -147,3 +160,34 @@ def test_an_edit_of_one_byte_that_keeps_the_date_is_not_taken_for_damage(
     os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
     assert not server.sync().problems
     assert (node.read(PATH), entries(node)) == (edited, [])
+
+
+def test_damage_is_found_even_if_the_system_does_not_say_which_blocks_are_shared(
+    disk: mounts.Disk, node: NodeProcess, server: Person
+) -> None:
+    photo = add_photo(server, node, SMALL)
+    node.stop()
+    node.environment |= patched(NO_EXTENTS)
+    node.start()
+    damage(disk, photo, server.path / "cat.jpg")
+    (server.path / "cat.jpg").chmod(0o640)
+    (problem,) = server.sync().problems
+    assert "the disk has damaged" in problem.message
+
+
+@pytest.mark.parametrize("is_same_machine", [True, False])
+def test_an_edit_waits_while_a_node_that_may_share_its_blocks_cannot_check_it(
+    node: NodeProcess, server: Person, *, is_same_machine: bool
+) -> None:
+    photo, edited = add_photo(server, node, SMALL), seeded_bytes(SMALL)
+    assert edited != photo
+    server.write("cat.jpg", edited)
+    with (
+        patch.object(SyncCalls, "lend_files", side_effect=ConflictError("it cannot borrow")),
+        patch.object(machine, "is_this_machine", return_value=is_same_machine),
+    ):
+        problems = [problem.path for problem in server.sync().problems]
+    assert problems == (["cat.jpg"] if is_same_machine else [])
+    assert node.read(PATH) == (photo if is_same_machine else edited)
+    assert not server.sync().problems
+    assert node.read(PATH) == edited

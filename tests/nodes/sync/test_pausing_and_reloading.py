@@ -25,6 +25,8 @@ from aeorsync.errors import ConflictError
 from tests.support.nodes.processes import NodeProcess, wait_until
 from tests.support.private.fast_kdf import derive_keys
 from tests.support.processes.patches import FAST_KDF, patched
+from tests.support.seeded import seeded_bytes
+from tests.support.storage.rot import rot
 from tools.folders.clients import FolderProcess
 
 
@@ -219,6 +221,23 @@ def test_free_space_removes_only_excluded_files_that_the_server_holds_unchanged(
     assert (planned.files, planned.size) == (3, 8)
     assert service.files() == ["docs/note", *(f"docs/old/{name}" for name in kept)]
     assert not (service.root / "docs/old/deep").exists()
+
+
+@pytest.mark.parametrize("confirms_reads", [True, False], ids=["node reads", "node of 0.6.0"])
+def test_free_space_keeps_a_file_whose_copy_on_the_server_has_rotted(
+    service: Service, monkeypatch: pytest.MonkeyPatch, *, confirms_reads: bool
+) -> None:
+    photo = seeded_bytes(300_000)
+    service.configure(docs="")
+    service.save("docs/old/photo", photo)
+    service.save("docs/old/intact", seeded_bytes(300_000))
+    service.sync("--all")
+    rot(service.node.data, photo, 200_000)
+    service.configure(docs='exclude = ["/old/"]')
+    if not confirms_reads:
+        monkeypatch.setattr("aeorsync.client.calls.sync.CHUNKS_HEADER", "X-Unknown")
+    assert [one.path for one in service.free("docs").kept] == ["old/photo"]
+    assert service.files() == ["docs/old/photo"]
 
 
 @pytest.mark.parametrize("flags", ["", "private = true"], ids=["plain", "private"])

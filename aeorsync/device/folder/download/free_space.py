@@ -2,7 +2,7 @@
 
 1. The exclusion is recorded in the ledger (`new_patterns`). From then on, no client can take a
    missing file there for a deletion, whatever its options. At worst it downloads the file again.
-2. The server lists its files, and confirms that it has their chunks.
+2. The server lists its files, and reads their chunks to prove that they are intact.
 3. Each file is read, and removed if it equals the server's and has not changed since it was read.
 
 A crash at any point leaves some files removed and the others in place. Other disks, private
@@ -11,8 +11,8 @@ folders, other synced folders and everything that an ignore file matches are nev
 `SpaceFreer.find_local_only` makes the comparison of steps 2 and 3, and removes nothing.
 """
 
-from collections.abc import Callable, Container, Iterator
-from contextlib import aclosing, suppress
+from collections.abc import Callable, Container, Iterator, Mapping
+from contextlib import suppress
 from typing import Final
 
 import msgspec
@@ -28,18 +28,19 @@ from aeorsync.device.folder.disk.temp_cleanup import clean_temp_files
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.local_checks import new_patterns, state_reset
 from aeorsync.device.folder.model import local, remote
+from aeorsync.device.folder.model.local import SyncedState
 from aeorsync.device.folder.model.options import Options
 from aeorsync.device.folder.model.remote import RemoteScope, RemoteState, RemoteStates, Server
 from aeorsync.device.folder.observe.changes import OtherClusterError
 from aeorsync.device.folder.scan import listing
 from aeorsync.device.folder.scan.ignore import IGNORE_FILE_NAME, Ignore, PathFilter
-from aeorsync.errors import AeorError, DeniedError, StaleError
+from aeorsync.errors import AeorError, StaleError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.system import files
+from aeorsync.wire.sync import ClientVersion
 
 _FILES_PER_CHECK: Final = 500
-_FETCH_BATCH: Final = 64
 _NOT_ON_SERVER: Final = "the server does not have it"
 _DIFFERS: Final = "it differs from the server's version"
 
@@ -122,6 +123,29 @@ class SpaceFreer:
             if why:
                 self._keep(path, why)
         return sorted(self._kept, key=lambda one: one.path)
+
+    async def find_unproven(self, online: Mapping[str, SyncedState]) -> list[str]:
+        """Return the online-only files of a mount that the server has damaged or has never had.
+
+        A version that someone has replaced or deleted since then is not among them.
+        """
+        await self._require_same_cluster()
+        listed = await self._list_remote(online)
+        current = {
+            path: state
+            for path, state in listed.items()
+            if state is not None and state.content == online[path].content
+        }
+        missing = await self._find_missing_chunks(current)
+        unproven = [path for path, state in current.items() if _lacks_chunks(state, missing)]
+        others = {self._scope.absolute(path): path for path in online.keys() - current.keys()}
+        versions = {
+            at: ClientVersion(online[path].version, online[path].base)
+            for at, path in others.items()
+        }
+        status = await self._server.version_status(versions)
+        known = {*status.stands, *status.past, *status.hidden}
+        return sorted(unproven + [path for at, path in others.items() if at not in known])
 
     async def _require_same_cluster(self) -> None:
         known = await blocking.run(lambda: self._ledger.journal.cluster)
@@ -228,17 +252,7 @@ class SpaceFreer:
 
     async def _find_missing_chunks(self, states: RemoteStates) -> set[bytes]:
         ids = [one for state in states.values() if state for one in split_chunk_ids(state.chunks)]
-        try:
-            missing = await self._server.check(ids)
-        except DeniedError:  # a read-only key may not ask
-            missing = set(ids)
-        # A node that does not store everything fetches the others from its peers.
-        unsure = sorted(missing)
-        for batch in batched(unsure, _FETCH_BATCH):
-            async with aclosing(self._server.chunks(batch, checked=True)) as chunks:
-                async for chunk in chunks:
-                    missing.discard(chunk.id)
-        return missing
+        return await self._server.find_unreadable(ids)
 
     def _remove_files(self, states: RemoteStates, missing: set[bytes]) -> None:
         self._root.require_present()
@@ -324,6 +338,10 @@ def _find_server_problem(state: RemoteState, missing: set[bytes]) -> str:
     """Return why the server's version of a file is not a reliable copy, or an empty string."""
     if state.losers:
         return "it is in conflict"
-    if not missing.isdisjoint(split_chunk_ids(state.chunks)):
-        return "some of its content is missing on the server"
+    if _lacks_chunks(state, missing):
+        return "the server's copy is damaged or incomplete"
     return ""
+
+
+def _lacks_chunks(state: RemoteState, missing: set[bytes]) -> bool:
+    return not missing.isdisjoint(split_chunk_ids(state.chunks))

@@ -104,6 +104,9 @@ class Server(Protocol):
     async def check(self, hashes: Sequence[bytes]) -> set[bytes]:
         """Return which chunks the server lacks."""
 
+    async def find_unreadable(self, hashes: Sequence[bytes]) -> set[bytes]:
+        """Have the server read chunks, and return those that it cannot provide intact."""
+
     async def send_chunks(
         self,
         chunks: Sequence[Chunk],

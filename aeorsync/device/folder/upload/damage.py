@@ -14,19 +14,23 @@ from aeorsync.device.folder.lending.pieces import split_into_pieces, split_into_
 from aeorsync.device.folder.model.local import ChunkRange, chunk_ranges
 from aeorsync.device.folder.model.steps import Upload
 from aeorsync.errors import AeorError
-from aeorsync.runtime import blocking
+from aeorsync.runtime import blocking, machine
 from aeorsync.wire.clones import PieceState
 
 _DAMAGED_MESSAGE: Final = (
     "the disk has damaged this file, so it was not uploaded. Check the disk, and replace the file "
     "with `aeorsync get PATH --force`. To keep an edit of it, first copy it to another name"
 )
+_UNCHECKED_MESSAGE: Final = (
+    "the server cannot check whether this change is an edit or disk damage, so it was not "
+    "uploaded yet. If that lasts, run `aeorsync remove` and `aeorsync add` for the folder"
+)
 
 
 async def find_damaged(
     context: PassContext, lender: Lender, uploads: Iterable[Upload]
 ) -> dict[str, AeorError]:
-    """Return an error for each file that has known damage in place of a synced chunk."""
+    """Return an error for each file that has known damage, or that cannot be checked."""
     # Each file is split on its own, because a clone of a damaged file has the same damage.
     suspects = (
         piece._replace(is_suspect=True)
@@ -40,11 +44,19 @@ async def find_damaged(
     while pieces := await blocking.run(next, requests, None):
         reply = await lender.send(pieces, dry_run=True)
         if reply is None:
-            break
+            if await _may_share_blocks(context):
+                damaged |= {piece.path: DiskError(_UNCHECKED_MESSAGE) for piece in pieces}
+            continue
         for piece, result in zip(pieces, reply.pieces, strict=True):
             if result.state is PieceState.DAMAGED:
                 damaged[piece.path] = DiskError(_DAMAGED_MESSAGE)
     return damaged
+
+
+async def _may_share_blocks(context: PassContext) -> bool:
+    """Whether the node is still on this machine, on a disk that can share blocks."""
+    config = await context.server.blob_config()
+    return config.clones and machine.is_this_machine(config.machine)
 
 
 def _list_replaced_chunks(context: PassContext, upload: Upload) -> Iterator[ChunkRange]:

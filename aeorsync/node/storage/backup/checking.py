@@ -11,23 +11,18 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.core.hashing import node_id
-from aeorsync.core.times import DAY_MS
 from aeorsync.errors import CorruptError
 from aeorsync.node.storage.backup.destination import START_OF_PACKS, CheckRound, Origin
 from aeorsync.node.storage.backup.reader import FolderReader, find_damaged_nodes, is_sound
+from aeorsync.node.storage.store.checking import CheckedBatch, check_in_order, count_share
 from aeorsync.node.storage.store.compression import is_intact
 from aeorsync.node.storage.store.embedded import EmbeddedStore
 from aeorsync.node.storage.store.position_index import drop_position_index
-from aeorsync.runtime import databases, presence
+from aeorsync.runtime import databases
 from aeorsync.runtime.progress import Progress
-from aeorsync.system import files
 
 ANY_AGE: Final = 1 << 62
 """The time limit with which `Store.sweep` also removes chunks that were used just now."""
-_NO_LIMIT: Final = -1  # as the LIMIT of a query
-_ROUND_MS: Final = 30 * DAY_MS  # how long it takes to read all old chunks once
-_MIN_SHARE_BYTES: Final = 32_000_000
-_MIN_SHARE_CHUNKS: Final = 2000  # a run stops at whichever minimum it reaches first
 _TABLES: Final = ("nodes", "chunks", "roots", "conflicts", "notes")
 
 
@@ -72,25 +67,15 @@ def check_old_chunks(
     current = previous.check_round
     if current.position == START_OF_PACKS:  # a new round begins
         current = CheckRound(finished_ms=current.finished_ms, began_ms=now_ms)
-    share = _count_chunks_to_check(backup, elapsed_ms=now_ms - previous.at_ms)
-    damaged = _find_damaged_chunks(reader, backup, current.position, share, progress)
-    are_all_readable = replace_chunks(reader, backup, damaged)
+    share = count_share(backup.sizes(), elapsed_ms=now_ms - previous.at_ms)
+    checked = _check_chunks(backup, current.position, share, progress)
+    are_all_readable = replace_chunks(reader, backup, checked.damaged)
     if not are_all_readable:
         return None
-    last_rows = reader.rows("SELECT pack, at FROM unchecked WHERE rowid = ?", (share,))
-    if not last_rows:  # less than a share was left, so the round is over
+    if checked.chunks < share:  # the round is over
         return CheckRound(finished_ms=current.began_ms)
-    ((pack, offset),) = last_rows
+    pack, offset, _, _ = checked.last
     return CheckRound(current.finished_ms, current.began_ms, position=(pack, offset + 1))
-
-
-def _count_chunks_to_check(backup: EmbeddedStore, elapsed_ms: int) -> int:
-    """Return the size of a run's share, which grows with the time since the previous run."""
-    sizes = backup.sizes()
-    chunks_in_min_bytes = sizes.chunks * _MIN_SHARE_BYTES // max(sizes.chunk_bytes, 1)
-    min_chunks = min(_MIN_SHARE_CHUNKS, chunks_in_min_bytes)
-    due_chunks = sizes.chunks * min(elapsed_ms, _ROUND_MS) // _ROUND_MS
-    return max(min_chunks, due_chunks) + 1  # round up, so that every run advances
 
 
 def replace_chunks(
@@ -126,7 +111,7 @@ def check_new_chunks(
     chunks too, and the source may no longer have those. Such a chunk stays if it is merely
     unreadable, because the error may be temporary.
     """
-    damaged = _find_damaged_chunks(reader, backup, start, _NO_LIMIT, progress)
+    damaged = _check_chunks(backup, start, None, progress).damaged
     if not damaged:
         return
     query = "SELECT 1 FROM main.chunks WHERE id = ?"
@@ -136,35 +121,15 @@ def check_new_chunks(
     raise CorruptError("its disk did not return the data that was written")
 
 
-def drop_cached_packs(destination: Path) -> None:
-    """Make the next reads of the packs come from the disk."""
-    for pack in presence.glob(destination, "packs/*.pack"):
-        with files.open_reader(pack) as file:
-            files.drop_cache(file.fileno())
-
-
-def _find_damaged_chunks(
-    reader: FolderReader,
-    backup: EmbeddedStore,
-    start: tuple[int, int],
-    limit: int,
-    progress: Progress,
-) -> set[bytes]:
-    """Read up to ``limit`` chunks from ``start`` on, and return those damaged or unreadable.
-
-    The selected chunks stay listed in the temporary table ``unchecked``, in pack order.
-    """
-    reader.rows("DROP TABLE IF EXISTS temp.unchecked")
-    reader.rows(
-        "CREATE TEMP TABLE unchecked AS SELECT id, stored, pack, at FROM backup.chunks"
-        " WHERE (pack, at) >= (?, ?) ORDER BY pack, at LIMIT ?",
-        (*start, limit),
-    )
-    checked_bytes = 0
-    damaged: set[bytes] = set()
-    for sizes in reader.chunk_batches("unchecked"):
-        intact = {chunk.id for chunk in backup.peek(list(sizes)) if is_intact(chunk)}
-        damaged |= sizes.keys() - intact
-        checked_bytes += sum(sizes.values())
-        progress("bytes checked", checked_bytes, 0)
-    return damaged
+def _check_chunks(
+    backup: EmbeddedStore, start: tuple[int, int], limit: int | None, progress: Progress
+) -> CheckedBatch:
+    """Read up to ``limit`` chunks from the pack and offset ``start`` on, as one batch."""
+    last, chunks, stored_bytes, damaged = (*start, b"", 0), 0, 0, set[bytes]()
+    for batch in check_in_order(backup, last, limit):
+        last = batch.last
+        chunks += batch.chunks
+        stored_bytes += batch.stored_bytes
+        damaged |= batch.damaged
+        progress("bytes checked", stored_bytes, 0)
+    return CheckedBatch(last, chunks, stored_bytes, damaged)

@@ -173,7 +173,6 @@ def _update(
         else:
             if not force:
                 _refuse_older_or_emptier(reader, target, destination, snapshot, origin, previous)
-            checking.drop_cached_packs(destination)
             next_round = checking.check_old_chunks(reader, target, previous, now_ms, progress)
             is_backup_readable = next_round is not None
             origin.check_round = next_round or previous.check_round
@@ -187,7 +186,6 @@ def _update(
     else:
         raise BusyError("the node kept removing data that was being copied")
 
-    checking.drop_cached_packs(destination)
     first_unchecked = START_OF_PACKS if previous is None else previous.checked
     checking.check_new_chunks(reader, target, first_unchecked, progress)
     _copy_nodes(reader, target)

@@ -8,9 +8,10 @@
 4. *Records*: the database must be undamaged (`storage.store.tables`), the feed must have no gap
    and end at the head, and all conflicts must be listed.
 
-A finding names the affected path, if there is one. Without ``repair``, nothing is changed. With
-``repair``, damaged chunks are quarantined so that a client or peer can upload them again, and
-chunks that are still in the packs are reindexed. No version is ever removed.
+A finding names the affected path, if there is one. With ``quarantine``, damaged chunks no longer
+count as copies, and the node replaces them once it runs. ``repair`` also rebuilds indexes, and
+reindexes chunks that are still in the packs. Without both, nothing is changed. No version is ever
+removed.
 
 Every byte of a file is read twice: as part of a chunk and as part of the file. Files that
 snapshots share with the current tree are not read again. Memory use grows with the number of tree
@@ -23,7 +24,6 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from aeorsync.core.batches import batched
 from aeorsync.core.chunks.manifest import manifest_piece_ids
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
@@ -39,22 +39,20 @@ from aeorsync.core.versions import (
     parse_entry,
     references,
 )
-from aeorsync.errors import AeorError, CorruptError
+from aeorsync.errors import AeorError, CorruptError, UnavailableError
 from aeorsync.node.storage.commit.tree_retention import COMPLETE_TREES, DAMAGED_TREES
 from aeorsync.node.storage.content.files import FileReader, NonQuarantiningSource
 from aeorsync.node.storage.maintenance.marking import read_stored_node
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.snapshots.snapshots import RetainedTree, retained_trees
-from aeorsync.node.storage.store.base import BEFORE_ALL, Store
-from aeorsync.node.storage.store.compression import is_intact
+from aeorsync.node.storage.store.base import Store
+from aeorsync.node.storage.store.checking import check_in_order
 from aeorsync.node.storage.tree.snapshot_records import SNAPSHOTS
 from aeorsync.node.storage.tree.views import NodeCache, View
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.redact import format_tree_key
 
 _PAGE = 1000
-_LOCATIONS_PER_PAGE = 100_000
-_PEEK = 16
 CURRENT = "current"
 DELETED = "deleted"
 MAX_FINDINGS = 10_000
@@ -98,7 +96,11 @@ class VerificationResult:
 
 
 def verify(
-    repository: Repository, progress: Progress = ignore_progress, *, repair: bool = False
+    repository: Repository,
+    progress: Progress = ignore_progress,
+    *,
+    repair: bool = False,
+    quarantine: bool = False,
 ) -> VerificationResult:
     """Verify the whole store. Blocking; takes as long as reading all data twice.
 
@@ -113,7 +115,11 @@ def verify(
         run.check_chunks()
         run.check_trees()
         run.check_records(metadata_problems)
-        return run.finish(repair=repair)
+        result = run.finish(repair=repair)
+        if quarantine and result.count and not repair:
+            with suppress(UnavailableError):  # the disk takes no writes, or its packs are away
+                run.quarantine_damage()
+        return result
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,16 +155,12 @@ class _VerificationRun:
 
     def check_chunks(self) -> None:
         """Check every chunk against its id."""
-        total, after = self._store.sizes().chunks, BEFORE_ALL
-        while locations := self._store.chunk_positions(after, _LOCATIONS_PER_PAGE):
-            after = locations[-1]
-            for some in batched(locations, _PEEK):
-                names = [name for _, _, name, _ in some]
-                intact = {chunk.id for chunk in self._store.peek(names) if is_intact(chunk)}
-                self._damaged.update(name for name in names if name not in intact)
-                self.found.chunks += len(some)
-                self.found.chunk_bytes += sum(stored for _, _, _, stored in some)
-                self._progress("chunks", self.found.chunks, total)
+        total = self._store.sizes().chunks
+        for batch in check_in_order(self._store):
+            self._damaged |= batch.damaged
+            self.found.chunks += batch.chunks
+            self.found.chunk_bytes += batch.stored_bytes
+            self._progress("chunks", self.found.chunks, total)
 
     # Trees
 
@@ -409,11 +411,20 @@ class _VerificationRun:
         ]
         self.found.recovered += len(recovered)
         self.found.quarantined += len(self._damaged - recovered)
-        # Chunks that the index lost earlier are fetched from peers, like newly found damage.
+        self._quarantine_missing()
+        self._damaged = set()
+
+    def quarantine_damage(self) -> None:
+        """Record the damaged and missing chunks as lost."""
+        self._store.quarantine(self._damaged)
+        self.found.quarantined += len(self._damaged)
+        self._quarantine_missing()
+
+    def _quarantine_missing(self) -> None:
+        """Have the chunks that the index lost earlier fetched too, like newly found damage."""
         self._store.quarantine(
             {n for n in self._chunks_of_failed_files() if not self._store.peek([n])}
         )
-        self._damaged = set()
 
 
 def describe_range(position: TreePosition) -> str:
