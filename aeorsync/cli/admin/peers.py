@@ -23,7 +23,7 @@ from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.hints import ADD_SERVER_ADVICE
 from aeorsync.config.requests import JsonResponse, send_request
 from aeorsync.config.settings import TargetNode
-from aeorsync.config.values import CommandError
+from aeorsync.config.values import CommandError, Exit
 from aeorsync.core.addresses import expand_address
 from aeorsync.core.dicts import without_none
 from aeorsync.core.globs import validate_peer_globs
@@ -174,7 +174,7 @@ def add_peer(caller: RequestOptions, address: str, options: PeerOptions) -> Json
 
 
 def report_added_peer(caller: RequestOptions, added: JsonOf[PeerState]) -> None:
-    """Show a new peer, and warn if it does not connect. That is no error: it may start later."""
+    """Show a new peer, and fail if it is in another cluster. A silent one may start later."""
     peer = _await_first_attempt(caller, added)
     caller.show(added, lambda _: [peers_table([peer])])
     if peer["state"] != "disconnected" or not peer["enabled"]:
@@ -182,11 +182,13 @@ def report_added_peer(caller: RequestOptions, added: JsonOf[PeerState]) -> None:
     address = peer["address"]
     if "another cluster" in (peer["reason"] or ""):
         undo = node_command(caller.node, "peers", "remove", address)
-        text = (
-            f"{address} does not share this node's key, so the two will not sync. To undo: {undo}"
+        # The connection stays, because a filter has to be in place before its node joins.
+        raise CommandError(
+            f"{address} does not share this node's key, so the two will not sync. The connection "
+            f"was kept in case that node joins. To remove it: {undo}. {ADD_SERVER_ADVICE}",
+            Exit.JOIN_REFUSED,
         )
-    else:
-        text = f"{address} is not connected yet. It will sync only if it is in this cluster"
+    text = f"{address} is not connected yet. It will sync only if it is in this cluster"
     print_escaped_warning(f"warning: {text}. {ADD_SERVER_ADVICE}")
 
 

@@ -283,7 +283,7 @@ def test_status_on_a_server_fails_while_its_own_node_is_down(stack, tmp_path, ho
     assert "aeorsync service start node" in done.stderr
 
 
-def test_adding_a_peer_of_another_cluster_warns_and_names_the_way(stack, tmp_path, home):
+def test_adding_a_peer_of_another_cluster_fails_and_names_the_way(stack, tmp_path, home):
     server = logged_in(stack, tmp_path, "server", home)
     for words in (("status",), ("cluster", "status"), ("cluster", "info"), ("peers", "list")):
         shown = succeed(server, *words)
@@ -291,8 +291,8 @@ def test_adding_a_peer_of_another_cluster_warns_and_names_the_way(stack, tmp_pat
         assert "peers add" not in shown
     with NodeProcess(tmp_path / "stranger", *AUTO) as stranger:
         done = server.aeorsync("peers", "add", stranger.url)
-    assert done.returncode == 0
-    assert_mentions(done.stderr, "will not sync", "aeorsync invite --node")
+    assert done.returncode == Exit.JOIN_REFUSED
+    assert_mentions(done.stderr, "will not sync", "peers remove", "aeorsync invite --node")
     assert "another signing key" in " ".join(done.stdout.split())
     assert "--cluster-ca" not in done.stdout
 
