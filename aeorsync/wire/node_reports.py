@@ -45,6 +45,9 @@ class Shortfall(msgspec.Struct, frozen=True):
         is_certain: False if a node that does not report may have them.
         needs_attention: False for the first minute, and if they are in transfer or filtered out.
         holders: The nodes that store the files which the text describes.
+        share: The number and the size of those files whose holder with the lowest id is this node.
+            The shares of all nodes add up to the cluster's total, also if their trees differ. Null
+            if the holders are not certain, or if a file has none.
     """
 
     files: _Count
@@ -53,6 +56,7 @@ class Shortfall(msgspec.Struct, frozen=True):
     is_certain: bool
     needs_attention: bool
     holders: Annotated[tuple[int, ...], Meta(max_length=MAX_MEMBERS)] = ()
+    share: tuple[_Count, _Count] | None = None
 
 
 class NodeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -73,8 +77,8 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         backup_at: When its last good backup began, in milliseconds since the Unix epoch.
         backup_lacks: How many files that backup lacks, because only other nodes stored them.
         backup_was_receiving: Whether that backup may lack files that were on their way.
-        copies: The fewest copies of a file in its tree, ignoring changes of the last minute.
-        shortfall: Its files at risk, except new ones that may merely not be confirmed yet.
+        copies: The fewest copies of a file in its tree.
+        shortfall: Its files at risk.
         attention: Its own entries of the attention list.
     """
 

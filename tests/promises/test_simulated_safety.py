@@ -40,3 +40,13 @@ def test_no_copies_are_claimed_while_a_silent_node_may_have_files_of_its_own() -
     steps: list[Step] = [*PHOTOS, ("pass", 40), ("cut", 2, 0), ("put", 2, "/e/0", 9)]
     ended = play(in_two_homes(steps))
     assert ended.failure is None, ended.where
+
+
+@pytest.mark.parametrize("every_s", [4, 20])
+@pytest.mark.parametrize("writers", [None, [0]], ids=["replicated", "rejected"])
+def test_saves_neither_raise_nor_postpone_the_alarm(
+    every_s: int, writers: list[int] | None
+) -> None:
+    policy: list[Step] = [("say", 0, "/d", "keep", writers), ("pass", 20)] if writers else []
+    ended = play(in_two_homes([*policy, ("keep saving", 1, "/d/0", every_s)]))
+    assert ended.failure is None, ended.where

@@ -4,14 +4,17 @@ The *truth* is read from the trees and chunks of all nodes that were not lost, w
 not. A node has a copy of a current file if its tree lists that content at that path, and its disk
 has all bytes.
 
-    when                                        the answer of each running node
-    ----                                        -------------------------------
-    the truth has not changed for `LAG_S`       is not better than the truth
-    all faults are repaired, and nothing moves  is exact, and the same on all nodes
+    when                                        each running node
+    ----                                        -----------------
+    a path has had few copies for `LAG_S`       gives no better answer, even if the path was saved
+    a path has been at risk for `ALARM_S`       raises the alarm, unless a filter explains it
+    no fault has happened yet                   raises no alarm, however often files are saved
+    all faults are repaired, and nothing moves  gives the exact answer, like all others
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
+from itertools import count
 from random import Random
 from typing import Any, Final, NamedTuple
 
@@ -20,15 +23,16 @@ from aeorsync.core.paths import from_key, parse
 from aeorsync.core.replication.topology import Topology
 from aeorsync.core.versions import Content, Entry
 from aeorsync.errors import CorruptError
+from aeorsync.node.api.attention.cluster_entries import list_missing_copies
 from aeorsync.node.api.cluster import safety
 from aeorsync.node.api.operations.jobs import GcArgs, collect_garbage
+from aeorsync.node.api.state.node import Node as Answering
 from aeorsync.node.storage.content.files import FileReader, NonQuarantiningSource
 from aeorsync.node.storage.tree.views import is_system_key
 from aeorsync.runtime import blocking
 from aeorsync.wire.peers import PeerSettings
-from aeorsync.wire.safety import SafetyReply
 from tests.support.timing.virtual_loop import Loop
-from tools.simulation.acts import step
+from tools.simulation.acts import ACTS, step
 from tools.simulation.disk import LimitedSpace
 from tools.simulation.history import require
 from tools.simulation.live import NodeSettings
@@ -37,15 +41,21 @@ from tools.simulation.nodes import Node
 from tools.simulation.small import Schedule, Step, StepRun
 from tools.simulation.whole import WHOLE, Whole
 
-LAG_S: Final = 180.0
+LAG_S: Final = 90.0
 """The time for which an answer may be too good."""
+ALARM_S: Final = LAG_S + 60
+"""The time after which missing copies must need attention."""
+NO_ALARM: Final = "there is no alarm"
+FALSE_ALARM: Final = "there is a false alarm"
 TOO_GOOD: Final = "an answer is too good"
 NOT_EXACT: Final = "an answer in a healed cluster is not exact"
 _REPLACE_AFTER_S: Final = 60
 _RETENTION_S: Final = 30 * 86_400
 _LOOK_S: Final = 10.0
 _HEALED_S: Final = 3600.0
+_AT_REST_S: Final = 180.0
 _FOLDERS: Final = ("/d", "/e")
+_HARMLESS_STEPS: Final = {"tie", "behind nat", "put", "delete", "pass", "keep saving"}
 SAFETY: dict[str, StepRun] = {}
 
 
@@ -83,6 +93,7 @@ class Watched(Whole):
         full: The nodes whose disks have no room for files.
         limits: The number of copies of each folder that limits them. Only the first node sets
             them, and it is never lost.
+        unused_contents: The numbers of contents that no step of a schedule names.
     """
 
     def __init__(self, schedule: Schedule, loop: Loop, chance: Random) -> None:
@@ -93,8 +104,14 @@ class Watched(Whole):
         self.lost: set[int] = set()
         self.full: set[int] = set()
         self.limits: dict[str, int] = {}
+        self.unused_contents = count(-1, -1)
         self._truth = Truth(frozenset(), [])
         self._changed_at = 0.0
+        self._last_fault_at: float | None = None  # or the last repair of one
+        self._filtered = False
+        # Since when a path has had at most a number of copies, and since when it has been at risk.
+        self._at_most_since: dict[tuple[str, int], float] = {}
+        self._at_risk_since: dict[str, float] = {}
 
     def staying(self) -> list[Node]:
         return [node for node in self.nodes if node.id not in self.lost]
@@ -116,6 +133,8 @@ class Watched(Whole):
             self.restart(node)
             await self.begin(node)
         for act in self.schedule.steps:
+            if act[0] not in _HARMLESS_STEPS:
+                self._last_fault_at = self.loop.time()
             await self.perform({**steps, **WHOLE, **SAFETY}, act)
             await self.compare()
         await self.heal()
@@ -129,10 +148,12 @@ class Watched(Whole):
             await self.compare()
 
     async def heal(self) -> None:
+        self._last_fault_at = self.loop.time()
         self.network.weather = Weather()
         self.network.cuts.clear()
         self.network.behind_nat.clear()
         self.thaw()
+        await self.await_unanswered()
         self.full.clear()
         for node in self.staying():
             self.set_space(node)
@@ -140,10 +161,14 @@ class Watched(Whole):
         plain = PeerSettings(sync_paths=[], excludes=[], direction="both", enabled=True)
         for a, b in self.links:
             await self.set_link(a, b, plain)
+        for folder in sorted(self.said_of):
+            await self.say(self.node(0), folder, {"writers": ()})
         for node_id in sorted(self.lost):
             await _remove_member(self, node_id)
         began = self.loop.time()
-        while self.loop.time() - max(began, self._changed_at) < LAG_S or not self.is_settled():
+        while (
+            self.loop.time() - max(began, self._changed_at) < _AT_REST_S or not self.is_settled()
+        ):
             require(self.loop.time() - began < _HEALED_S, "they never come to rest")
             await self.watch(_LOOK_S)
 
@@ -153,25 +178,52 @@ class Watched(Whole):
     # The answers
 
     async def compare(self) -> None:
-        """Read the truth. If it is older than the lag, check that no answer is better."""
-        truth = self._read_truth()
-        if truth != self._truth:
-            self._truth, self._changed_at = truth, self.loop.time()
-        if self.loop.time() - self._changed_at < LAG_S:
-            return
-        answers = await self._answers()
-        if truth != self._read_truth():
-            return
+        """Read the truth, and check the answers and the alarms against what has lasted."""
+        self._record_truth()
+        answers = await self._ask_all(safety.describe_safety)
+        alarms = await self._ask_all(list_missing_copies)
+        truth, now = self._record_truth(), self.loop.time()
+        lasting = (n for (_, n), since in self._at_most_since.items() if now - since >= LAG_S)
+        most_copies = min(lasting, default=len(self.nodes))
+        at_risk_s = now - min(self._at_risk_since.values(), default=now)
         for node_id, answer in answers.items():
-            has_too_many = truth.copies is not None and (answer.copies or 0) > truth.copies
-            is_falsely_safe = answer.state == "safe" and bool(truth.at_risk)
+            has_too_many = (answer.copies or 0) > most_copies
+            is_falsely_safe = answer.state == "safe" and at_risk_s >= LAG_S
             require(
                 not (has_too_many or is_falsely_safe),
                 f"{TOO_GOOD}: node {node_id} says {answer}, but there is {truth}",
             )
+        for node_id, alarm in alarms.items():
+            if self._last_fault_at is None:
+                require(not alarm, f"{FALSE_ALARM}: node {node_id} lists {alarm}")
+            elif self._expects_alarm(at_risk_s):
+                require(bool(alarm), f"{NO_ALARM}: node {node_id} says {answers[node_id]}")
+
+    def _expects_alarm(self, at_risk_s: float) -> bool:
+        """A filter makes missing copies intended, and a node that has started counts anew."""
+        undisturbed_s = self.loop.time() - (self._last_fault_at or 0.0)
+        return not self._filtered and min(at_risk_s, undisturbed_s) >= ALARM_S
+
+    async def set_link(self, a: int, b: int, terms: PeerSettings) -> None:
+        await super().set_link(a, b, terms)
+        self._filtered |= bool(terms.sync_paths or terms.excludes)
+
+    def _record_truth(self) -> Truth:
+        truth, now = self._read_truth(), self.loop.time()
+        if truth != self._truth:
+            self._truth, self._changed_at = truth, now
+        self._at_most_since = {
+            (file.path, copies): self._at_most_since.get((file.path, copies), now)
+            for file in truth.files
+            for copies in range(len(file.holders), len(self.nodes))
+        }
+        self._at_risk_since = {
+            file.path: self._at_risk_since.get(file.path, now) for file in truth.at_risk
+        }
+        return truth
 
     async def _check_exact(self) -> None:
-        truth, answers = self._read_truth(), await self._answers()
+        truth, answers = self._read_truth(), await self._ask_all(safety.describe_safety)
         require(answers.keys() == truth.nodes, f"only the nodes {[*answers]} answer")
         state = "at-risk" if truth.at_risk else "safe"
         expected = (state, truth.copies, len(truth.at_risk), sum(f.size for f in truth.at_risk))
@@ -183,7 +235,9 @@ class Watched(Whole):
         texts = {answer.answer for answer in answers.values()}
         require(len(texts) == 1, f"{NOT_EXACT}: the nodes say {sorted(texts)}")
 
-    async def _answers(self) -> dict[int, SafetyReply]:
+    async def _ask_all[Reply](
+        self, ask: Callable[[Answering], Coroutine[Any, Any, Reply]]
+    ) -> dict[int, Reply]:
         answers = {}
         for node in self.staying():
             live = self.live(node)
@@ -191,7 +245,7 @@ class Watched(Whole):
                 for task in live.tasks:
                     if task.done():
                         task.result()  # raises the error that has ended the reports
-                work = self.as_node(live.place, safety.describe_safety(live.answering))
+                work = self.as_node(live.place, ask(live.answering))
                 await asyncio.wait([work], timeout=_LOOK_S)
                 require(work.done(), f"node {node.id} does not answer")
                 answers[node.id] = work.result()
@@ -243,6 +297,15 @@ async def _remove_member(run: Watched, node_id: int) -> None:
 async def _pass(run: Watched, seconds: float) -> None:
     """Time passes."""
     await run.watch(seconds)
+
+
+@step("keep saving", SAFETY)
+async def _keep_saving(run: Watched, at: int, path: str, every_s: float) -> None:
+    """A program saves a file again and again, for longer than an alarm may take."""
+    for _ in range(int((ALARM_S + 2 * _LOOK_S) / every_s)):
+        if run.node(at).id not in run.frozen:
+            await ACTS["put"](run, at, path, next(run.unused_contents))
+        await run.watch(every_s)
 
 
 @step("copies", SAFETY)
@@ -352,5 +415,9 @@ def make_watched(seed: int) -> Schedule:
     for _ in range(chance.randint(1, 3)):
         for name in chance.choices([*_WEIGHTS], [*_WEIGHTS.values()], k=chance.randint(4, 14)):
             steps.append((name, *(arguments[name]() if name in arguments else [node()])))
-        steps.append(("pass", LAG_S + 4 * _LOOK_S))
+        steps.append(("pass", ALARM_S + 2 * _LOOK_S))
+    if chance.random() < 0.5:
+        if chance.random() < 0.5:
+            steps.append(("say", 0, "/d", "keep", [0]))  # the other nodes' files stay there
+        steps.append(("keep saving", node(), path(), chance.choice((4, 20, 45))))
     return Schedule(seed, nodes, tuple(steps), size="safety")

@@ -84,6 +84,7 @@ class Whole(Small):
         self._alive: set[Place] = set()
         self.frozen: set[int] = set()
         self._tasks: dict[Place | None, list[asyncio.Task[Any]]] = {}
+        self._unanswered: dict[asyncio.Task[Any], Place] = {}
         loop.may_run = self._may_run
         loop.set_task_factory(self._make_task)
         super().__init__(schedule, LoopWorld(loop))
@@ -241,6 +242,7 @@ class Whole(Small):
         self.network.cuts.clear()
         self.network.lines.remove_limits()
         self.thaw()
+        await self.await_unanswered()
         for node in self.nodes:
             node.clock.mend()
             node.disk.fuse = -1
@@ -338,6 +340,14 @@ class Whole(Small):
         if live is not None:
             work = self.as_node(live.place, live.asked(call))
             await asyncio.wait([work], timeout=5)
+            if node.id in self.frozen:
+                self._unanswered[work] = live.place
+
+    async def await_unanswered(self) -> None:
+        """Let thawed nodes finish what they were asked, so that it cannot undo the healing."""
+        for work, place in self._unanswered.items():
+            if place in self._alive:
+                await asyncio.wait([work], timeout=60)
 
     async def set_link(self, a: int, b: int, terms: PeerSettings) -> None:
         """Link one node to another, or change what is said of the link."""

@@ -1,10 +1,12 @@
 """An inventory has exactly the current files whose content the node stores."""
 
 import random
+from itertools import count as integers
 
 import pytest
 
 from aeorsync.core.paths import parse
+from aeorsync.core.placement import partition_of
 from aeorsync.node.cluster.safety import inventory as inventories
 from aeorsync.node.cluster.safety.inventory import Inventory
 from aeorsync.node.cluster.safety.parts import split_digests
@@ -74,18 +76,50 @@ def test_an_older_version_is_no_copy_and_counts_as_missing_only_after_a_minute()
     put(nas, "/plan", b"newer")
     count(100)
     assert tally.current.sizes == {FileGroup(frozenset({1}), 0): 5}
-    assert tally.settled.fewest_copies == 2
+    assert not tally.overdue.files
     count(160)
-    assert tally.settled.fewest_copies == 1
+    assert tally.overdue == tally.current
     pull(attic, nas)
     count(161)
-    assert tally.settled.fewest_copies == 2
+    assert not tally.overdue.files
 
 
-def test_a_file_that_is_saved_every_few_seconds_never_counts_as_missing():
+@pytest.mark.parametrize("saves_per_count", [1, 3])
+def test_a_file_that_is_saved_every_few_seconds_is_not_overdue_while_it_arrives(saves_per_count):
     nas, attic, tally = memory_repository(1), memory_repository(2), Tally()
-    for now in range(0, 300, 5):
-        pull(attic, nas)
-        put(nas, "/log", b"line\n" * (now + 1))
+    inventory = Inventory(nas)
+    for now in range(0, 200, 5):
+        for save in range(saves_per_count):
+            if save == saves_per_count // 2 and now % 15 == 0:
+                pull(attic, nas)
+                reported = buckets(attic)
+            put(nas, "/log", b"%d %d" % (now, save))
+        own = [one.bucket for one in updated(inventory)]
+        tally.update(inventory.partitions, {1: own, 2: reported}, 2, now)
+        assert (tally.current.fewest_copies, tally.overdue.fewest_copies) == (1, None)
+
+
+@pytest.mark.parametrize("has_busy_neighbor", [False, True])
+def test_a_file_that_never_arrives_is_overdue_although_saves_keep_coming(has_busy_neighbor):
+    nas, attic, tally = memory_repository(1), memory_repository(2), Tally()
+    names = (f"/log{number}" for number in integers())
+    neighbor = next(one for one in names if partition_of(one) == partition_of("/thesis"))
+    for now in range(0, 140, 20):
+        put(nas, "/thesis", b"draft %d" % now)
+        if has_busy_neighbor:  # the attic is always one version behind
+            put(attic, neighbor, b"%d" % (now - 20))
+            put(nas, neighbor, b"%d" % now)
         tally.update(updated(Inventory(nas)), {1: buckets(nas), 2: buckets(attic)}, 2, now)
-        assert (tally.current.fewest_copies, tally.settled.fewest_copies) == (1, None)
+        assert bool(tally.overdue.files) == (now >= 60)
+
+
+def test_one_node_that_keeps_up_does_not_make_up_for_another(monkeypatch):
+    monkeypatch.setattr(inventories, "copies_in_policy", lambda *_: 3)
+    nas, attic, cabin = (memory_repository(number) for number in (1, 2, 3))
+    tally = Tally()
+    for now in range(0, 80, 20):
+        pull(attic, nas)
+        put(nas, "/log", b"%d" % now)
+        reported = {1: buckets(nas), 2: buckets(attic), 3: buckets(cabin)}
+        tally.update(updated(Inventory(nas)), reported, 3, now)
+    assert tally.overdue.fewest_copies == 1

@@ -132,6 +132,38 @@ def test_a_file_that_a_filter_keeps_from_the_peer_counts_once_and_needs_no_atten
         assert attention_ids(nas) == []
 
 
+def test_the_files_at_risk_add_up_if_every_node_has_a_filter(nas, tmp_path):
+    with joined_attic(nas, tmp_path) as attic:
+        for node, other in ((attic, nas), (nas, attic)):
+            node.change(other, sync_paths=["/common/**"])
+            wait_until(lambda: node.link(other)["state"] == "active")  # noqa: B023
+        nas.put("/films/one", b"1" * 2000)
+        nas.put("/films/two", b"2" * 2000)
+        attic.put("/music/three", b"3" * 1000)
+        await_answer(
+            "2 files (4.0 kB) are only on nas, because attic is set to sync only some files. "
+            "In all, 3 files (5.0 kB) have too few copies." + NO_BACKUP,
+            nas,
+            attic,
+        )
+        safety = nas.get("/sync/safety")
+        assert (safety["files_at_risk"], safety["bytes_at_risk"]) == (3, 5000)
+        assert nas.get("/sync/safety/files")["more_on"] == "attic"
+
+
+def test_a_new_file_counts_at_once_on_a_node_that_lacks_it_but_raises_no_alarm(tmp_path):
+    with (
+        NodeProcess(tmp_path / "nas", "--name", "nas") as nas,
+        joined_attic(nas, tmp_path) as attic,
+    ):
+        policy = {"path": "/docs", "writers": [attic.link(nas)["node_id"]]}
+        nas.request_json("PUT", "/sync/policies", json=policy)
+        await_idle(nas, attic)
+        attic.put("/docs/thesis", b"1" * 1000)
+        wait_until(lambda: answer(nas).startswith("1 file (1.0 kB) is only on attic"), 30)
+        assert attention_ids(nas) == attention_ids(attic) == []
+
+
 def test_dropped_copies_no_longer_count(tmp_path):
     with mesh(tmp_path) as nodes:
         first = nodes[0]

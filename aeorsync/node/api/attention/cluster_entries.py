@@ -54,7 +54,7 @@ async def list_for_administrator(node: Node) -> list[AttentionItem]:
     return [
         *_exposed_key(node),
         *await list_own_entries(node),
-        *await _missing_copies(node),
+        *await list_missing_copies(node),
         *await _entries_of_peers(node),
         *await _rejections(node),
         *_too_old_nodes(node),
@@ -83,7 +83,7 @@ def _exposed_key(node: Node) -> list[AttentionItem]:
     return [AttentionItem(id="key-exposed", kind="security", text=text, command=command)]
 
 
-async def _missing_copies(node: Node) -> list[AttentionItem]:
+async def list_missing_copies(node: Node) -> list[AttentionItem]:
     """Return the entry about the copies in the whole cluster, if any. Its text names no files."""
     if not await counts_copies(node):
         return []

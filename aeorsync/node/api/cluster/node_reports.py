@@ -149,8 +149,8 @@ async def _update_report(node: Node, inventory: Inventory) -> None:
     await blocking.run(count.tally.update, partitions, inventories, len(view.members), now)
     count.unknown_since = {one: count.unknown_since.get(one, now) for one in view.unknown}
     table.own = await describe_this_node(node)
-    shortfall = (await view_cluster(node)).shortfall_to_report(count.tally)
-    table.own = replace(table.own, copies=count.tally.settled.fewest_copies, shortfall=shortfall)
+    shortfall = (await view_cluster(node)).shortfall_to_report(count.tally, table.node_id)
+    table.own = replace(table.own, copies=count.tally.current.fewest_copies, shortfall=shortfall)
 
 
 async def describe_this_node(node: Node) -> NodeReport:

@@ -1,7 +1,7 @@
 """``/sync/safety``: answers for the whole cluster whether the files are safe.
 
 Each node counts the copies of the files in its own tree. A node that is full or has a filter lacks
-entries, so the answer is the worst of this node's result and those in the reports.
+entries, so the answer combines this node's result with those in the reports.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -12,7 +12,7 @@ from msgspec import structs
 
 from aeorsync.core.dicts import group_pairs
 from aeorsync.core.paths import from_key, parse, to_key
-from aeorsync.core.plurals import format_count
+from aeorsync.core.plurals import format_count, format_size
 from aeorsync.node.api.cluster.node_reports import describe_this_node, refresh_reports
 from aeorsync.node.api.state.copies import CopyCount, counts_copies, view_cluster
 from aeorsync.node.api.state.node import Node
@@ -55,9 +55,11 @@ async def describe_safety(node: Node) -> SafetyReply:
     metadata = await blocking.run(node.member.roster.facts.all)
     counts = node.feature_state(CopyCount).tally.current.limited_to(view.current)
     others = [report for node_id, report in view.current.items() if node_id != own_id]
-    all_copies = (counts.fewest_copies, *(report.copies for report in others))
+    # A peer that stores the same files adds nothing, and may not know their newest copies yet.
+    differing = (one for one in others if one.inventory != own.inventory or one.copies == 0)
+    all_copies = (counts.fewest_copies, *(report.copies for report in differing))
     copies = min((one for one in all_copies if one is not None), default=None)
-    shortfall = _worst_shortfall(view.find_shortfall(counts), others)
+    shortfall = _combine_shortfalls(view.find_shortfall(counts, own_id), others)
     if len(view.members) == 1 and not (shortfall and await counts_copies(node)):
         state, text = "single", "This is the only server."
         if node.member.peers():
@@ -85,15 +87,22 @@ async def describe_safety(node: Node) -> SafetyReply:
     )
 
 
-def _worst_shortfall(own: Shortfall | None, others: Iterable[NodeReport]) -> Shortfall | None:
-    """Return the largest shortfall. It also says if one in another tree is on other nodes."""
+def _combine_shortfalls(own: Shortfall | None, others: Iterable[NodeReport]) -> Shortfall | None:
+    """Return the largest shortfall, together with the files at risk that its tree lacks."""
     shortfalls = list(filter(None, (own, *(report.shortfall for report in others))))
-    worst = max(shortfalls, key=lambda one: one.files, default=None)
-    if worst is None or all(
-        set(one.holders) & set(worst.holders) or not one.holders for one in shortfalls
-    ):
+    if not shortfalls:
+        return None
+    worst = max(shortfalls, key=lambda one: (one.files, one.size))
+    shares = [one.share for one in shortfalls if one.share is not None]
+    if len(shares) < len(shortfalls):
+        if len({(one.files, one.size, one.holders) for one in shortfalls}) == 1:
+            return worst
+        return structs.replace(worst, text=f"{worst.text} More files may be at risk.")
+    files, size = map(sum, zip(*shares, strict=True))
+    if files <= worst.files:
         return worst
-    return structs.replace(worst, text=f"{worst.text} More files may be at risk on other nodes.")
+    total = f"In all, {format_count(files, 'file')} ({format_size(size)}) have too few copies."
+    return structs.replace(worst, files=files, size=size, text=f"{worst.text} {total}")
 
 
 def _judge_copies(
@@ -215,12 +224,14 @@ async def list_files_at_risk(call: Call) -> Json[FilesAtRiskReply]:
     if after is None:
         await refresh_reports(node)
     view, table = await view_cluster(node), node.member.reports
-    own = view.find_shortfall(node.feature_state(CopyCount).tally.current.limited_to(view.current))
-    own_files = 0 if own is None else own.files
+    counts = node.feature_state(CopyCount).tally.current.limited_to(view.current)
+    known = counts.at_risk_by_first_holder(len(view.members))
+    own_files = sum(files for files, _ in known.values())
     better_informed = (
         view.name(node_id)
         for node_id, report in view.current.items()
-        if node_id != table.node_id and report.shortfall and report.shortfall.files > own_files
+        if node_id != table.node_id and (theirs := report.shortfall)
+        if theirs.files > own_files or (theirs.share or (0, 0)) > known.get(node_id, (0, 0))
     )
     items: list[FileAtRisk] = []
     last_key = None

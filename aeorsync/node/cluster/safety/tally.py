@@ -1,10 +1,16 @@
 """Counts this node's files by the nodes that store them, from the inventories of all nodes.
 
 A file that was just written has one copy for a moment. Beside the current counts, the tally
-therefore keeps *settled* ones, in which a partition gets worse only after one of its files has
-been short of copies for `SETTLE_S`. A file that is saved every few seconds never is.
+therefore counts the *overdue* files, which alone raise an alarm. A path is overdue once it has
+been at risk for `SETTLE_S`, however often it was saved meanwhile.
+
+Inventories take seconds to arrive, so the newest version of a path that is saved all the time is
+never confirmed. Such a path is not overdue while enough nodes *keep up*: they keep reporting
+versions that this node has already replaced.
 """
 
+import math
+import struct
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -18,6 +24,8 @@ from aeorsync.node.cluster.safety.parts import split_digests
 SETTLE_S: Final = 60.0
 Buckets = Mapping[int, bytes | None]
 """The bucket of each reporting node for one partition; None if it has not arrived yet."""
+_WAIT: Final = struct.Struct("<8sd8sd")
+"""The fields of a `_Wait`."""
 
 
 class FileGroup(NamedTuple):
@@ -33,10 +41,6 @@ class FileGroup(NamedTuple):
     def is_at_risk(self, members: int) -> bool:
         """Return whether these files have too few copies."""
         return len(self.holders) < self.wanted(members)
-
-    def severity(self, members: int) -> tuple[bool, int]:
-        """Return a value that is higher if the files are less safe."""
-        return self.is_at_risk(members), -len(self.holders)
 
 
 @dataclass(slots=True)
@@ -55,6 +59,12 @@ class Counts:
             total.sizes.update(counts.sizes)
         return total
 
+    def add(self, group: FileGroup, sizes: Sequence[int]) -> None:
+        """Count some files of one group."""
+        if sizes:
+            self.files[group] += len(sizes)
+            self.sizes[group] += sum(sizes)
+
     def limited_to(self, nodes: Iterable[int]) -> Counts:
         """Return the counts without the copies on other nodes."""
         limited, kept = Counts(), frozenset(nodes)
@@ -69,11 +79,23 @@ class Counts:
         """The fewest copies of any file; None if there are no files."""
         return min((len(group.holders) for group in self.files), default=None)
 
+    def at_risk_by_first_holder(self, members: int) -> dict[int | None, tuple[int, int]]:
+        """Return the number and the size of the files at risk, by the lowest id of their holders.
+
+        The key is None for the files that no node stores.
+        """
+        at_risk = (group for group in self.files if group.is_at_risk(members))
+        by_holder = group_pairs((min(group.holders, default=None), group) for group in at_risk)
+        return {holder: self._sum(groups) for holder, groups in by_holder.items()}
+
     def missing_on(self, node_id: int) -> tuple[int, int]:
         """Return the number and the size of the files for all nodes that one node lacks."""
         groups = [
             one for one in self.files if not one.policy_copies and node_id not in one.holders
         ]
+        return self._sum(groups)
+
+    def _sum(self, groups: Sequence[FileGroup]) -> tuple[int, int]:
         return sum(self.files[one] for one in groups), sum(self.sizes[one] for one in groups)
 
 
@@ -91,52 +113,99 @@ def find_holders(fingerprints: Sequence[bytes], buckets: Buckets) -> list[frozen
     return holders
 
 
-def _group_files(
-    partition: Partition, buckets: Buckets
-) -> dict[FileGroup, list[tuple[bytes, int]]]:
-    """Return the fingerprint and the size of each file in a partition, by group."""
+_File = tuple[bytes, bytes, int]
+"""The digest of a file's path, its fingerprint and its size."""
+
+
+def _group_files(partition: Partition, buckets: Buckets) -> dict[FileGroup, list[_File]]:
+    """Return the files in a partition, by group."""
     rows = list(ROW.iter_unpack(partition.rows))
     holders = find_holders([fingerprint for _, fingerprint, *_ in rows], buckets)
     groups = group_pairs(
-        ((nodes, copies), (fingerprint, size))
-        for nodes, (_, fingerprint, size, copies, _) in zip(holders, rows, strict=True)
+        ((nodes, copies), (path, fingerprint, size))
+        for nodes, (path, fingerprint, size, copies, _) in zip(holders, rows, strict=True)
     )
     return {FileGroup(*group): files for group, files in groups.items()}
 
 
+class _Wait(NamedTuple):
+    """A file at risk, and the monotonic times since which its path and its content are."""
+
+    path: bytes
+    path_since: float
+    fingerprint: bytes
+    content_since: float
+
+
 @dataclass(slots=True)
 class _PartitionTally:
-    inputs: tuple[Partition, Buckets] | None = None
+    inputs: tuple[Partition, Buckets, int] | None = None
     current: Counts = field(default_factory=Counts)
-    settled: Counts = field(default_factory=Counts)
-    # While `current` is worse than `settled`: one file that makes it so, and since when.
-    witness: tuple[bytes, float] | None = None
+    overdue: Counts = field(default_factory=Counts)
+    recount_at: float = math.inf  # when a file may become overdue although nothing changes
+    waits: bytes = b""  # packed, because a million files are at risk while a node joins
+    kept_up_at: dict[int, float] = field(default_factory=dict)  # by node
 
     def update(self, partition: Partition, buckets: Buckets, members: int, now: float) -> None:
-        if (partition, buckets) != self.inputs:
-            self.inputs = partition, buckets
-            self._count(_group_files(partition, buckets), members, now)
-        if self.witness is None or now - self.witness[1] >= SETTLE_S:
-            self.settled, self.witness = self.current, None
+        if (partition, buckets, members) == self.inputs and now < self.recount_at:
+            return
+        groups = _group_files(partition, buckets)
+        at_risk = {group: files for group, files in groups.items() if group.is_at_risk(members)}
+        waits = self._continue_waits((file for files in at_risk.values() for file in files), now)
+        resaved = sum(wait.path_since < wait.content_since for wait in waits.values())
+        keeping_up = self._find_nodes_that_keep_up(partition, buckets, resaved) if resaved else []
+        self.kept_up_at = {
+            node: then for node, then in self.kept_up_at.items() if now < then + SETTLE_S
+        } | dict.fromkeys(keeping_up, now)
 
-    def _count(
-        self, groups: Mapping[FileGroup, list[tuple[bytes, int]]], members: int, now: float
-    ) -> None:
-        self.current = Counts(
-            Counter({group: len(files) for group, files in groups.items()}),
-            Counter({group: sum(size for _, size in files) for group, files in groups.items()}),
-        )
-        before = max(
-            (group.severity(members) for group in self.settled.files), default=(False, -members)
-        )
-        worse = {
-            fingerprint
-            for group, files in groups.items()
-            if group.severity(members) > before
-            for fingerprint, _ in files
+        self.current, self.overdue = Counts(), Counts()
+        for group, files in groups.items():
+            self.current.add(group, [size for *_, size in files])
+        for group, files in at_risk.items():
+            expected = FileGroup(group.holders.union(self.kept_up_at), group.policy_copies)
+            is_stuck = expected.is_at_risk(members)
+            sizes = []
+            for _, fingerprint, size in files:
+                wait = waits[fingerprint]
+                if now >= (wait.path_since if is_stuck else wait.content_since) + SETTLE_S:
+                    sizes.append(size)
+            self.overdue.add(group, sizes)
+
+        starts = {then for one in waits.values() for then in (one.path_since, one.content_since)}
+        deadlines = (then + SETTLE_S for then in starts.union(self.kept_up_at.values()))
+        self.recount_at = min((one for one in deadlines if one > now), default=math.inf)
+        self.waits = b"".join(_WAIT.pack(*wait) for wait in waits.values())
+        self.inputs = partition, buckets, members
+
+    def _continue_waits(self, at_risk: Iterable[_File], now: float) -> dict[bytes, _Wait]:
+        """Return the wait of each file at risk, by its fingerprint."""
+        path_since, content_since = {}, {}
+        for path, path_then, fingerprint, content_then in _WAIT.iter_unpack(self.waits):
+            path_since[path], content_since[fingerprint] = path_then, content_then
+        return {
+            fingerprint: _Wait(
+                path, path_since.get(path, now), fingerprint, content_since.get(fingerprint, now)
+            )
+            for path, fingerprint, _ in at_risk
         }
-        if self.witness is None or self.witness[0] not in worse:
-            self.witness = (min(worse), now) if worse else None
+
+    def _find_nodes_that_keep_up(
+        self, partition: Partition, buckets: Buckets, resaved: int
+    ) -> list[int]:
+        """Return the nodes that newly report a replaced version for each of ``resaved`` paths.
+
+        A fingerprint does not reveal its path, so only the numbers can be compared.
+        """
+        current = {fingerprint for _, fingerprint, *_ in ROW.iter_unpack(partition.rows)}
+        previous = {} if self.inputs is None else self.inputs[1]
+        found = []
+        for node, bucket in buckets.items():
+            before = previous.get(node)
+            if bucket is not None and before is not None and bucket != before:
+                replaced = set(split_digests(bucket)).difference(current, split_digests(before))
+                if len(replaced) >= resaved:
+                    found.append(node)
+        return found
 
 
 class Tally:
@@ -144,7 +213,7 @@ class Tally:
 
     def __init__(self) -> None:
         self.current = Counts()
-        self.settled = Counts()
+        self.overdue = Counts()
         # The nodes whose inventories were compared completely. Others may store more files.
         self.compared = frozenset[int]()
         self._partitions = [_PartitionTally() for _ in range(PARTITIONS)]
@@ -158,15 +227,15 @@ class Tally:
         now: float,
     ) -> None:
         """Count the partitions that have changed. ``inventories`` has each node's buckets."""
-        is_settled = all(tally.witness is None for tally in self._partitions)
-        if is_settled and (partitions, inventories) == self._inputs:
+        is_due = any(now >= tally.recount_at for tally in self._partitions)
+        if not is_due and (partitions, inventories, members) == self._inputs:
             return
         for number, (tally, partition) in enumerate(
             zip(self._partitions, partitions, strict=True)
         ):
             buckets = {node: inventory[number] for node, inventory in inventories.items()}
             tally.update(partition, buckets, members, now)
-        self._inputs = partitions, inventories
+        self._inputs = partitions, inventories, members
         self.current = Counts.total(tally.current for tally in self._partitions)
-        self.settled = Counts.total(tally.settled for tally in self._partitions)
+        self.overdue = Counts.total(tally.overdue for tally in self._partitions)
         self.compared = frozenset(node for node, one in inventories.items() if None not in one)

@@ -34,8 +34,8 @@ class Cause(IntEnum):
     UNCONFIRMED = 10
 
 
-_PASSING_CAUSES: Final = {Cause.UNKNOWN, Cause.COMPARING, Cause.OVERDUE, Cause.UNCONFIRMED}
-"""Causes that the next heartbeat may end, although no file has moved."""
+_EXPECTED_CAUSES: Final = {Cause.RECEIVING, Cause.PARTIAL}
+"""Causes that need no attention, however long they last."""
 
 
 class Explanation(NamedTuple):
@@ -112,8 +112,8 @@ class ClusterView:
         files = f"{format_count(shortfall.files, 'file')} ({format_size(shortfall.size)})"
         return f"{self.name(node_id)} last reported {files} with too few copies."
 
-    def find_shortfall(self, counts: Counts) -> Shortfall | None:
-        """Describe the files with too few copies; None if there are none."""
+    def find_shortfall(self, counts: Counts, own_id: int) -> Shortfall | None:
+        """Describe the files with too few copies in this node's tree; None if there are none."""
         by_holders: dict[frozenset[int], tuple[int, int]] = {}
         for group, files in counts.files.items():
             if group.is_at_risk(len(self.members)):
@@ -121,34 +121,31 @@ class ClusterView:
                 by_holders[group.holders] = files_before + files, size_before + counts.sizes[group]
         if not by_holders:
             return None
-        explanations = {holders: self._explain(holders) for holders in by_holders}
         # Files that no node has come first, and then the largest set of files.
         worst = min(by_holders, key=lambda one: (len(one), -by_holders[one][0], sorted(one)))
-        causes = {explanation.cause for explanation in explanations.values()}
         is_certain = self.compared >= self.members and not self.unknown
         text = self._describe_files(worst, *by_holders[worst], is_certain=is_certain)
-        text += f", because {explanations[worst].text}."
+        text += f", because {self._explain(worst).text}."
         total_files, total_size = map(sum, zip(*by_holders.values(), strict=True))
         if others := total_files - by_holders[worst][0]:
             text += f" Copies of {format_count(others, 'other file')} are missing too."
-        needs_attention = not causes <= {Cause.RECEIVING, Cause.PARTIAL}
+        shares = counts.at_risk_by_first_holder(len(self.members))
         return Shortfall(
-            total_files, total_size, text, is_certain, needs_attention, tuple(sorted(worst))
+            total_files,
+            total_size,
+            text,
+            is_certain,
+            needs_attention=False,
+            holders=tuple(sorted(worst)),
+            share=shares.get(own_id, (0, 0)) if is_certain and None not in shares else None,
         )
 
-    def shortfall_to_report(self, tally: Tally) -> Shortfall | None:
-        """Return the shortfall that has lasted, or else a new one that a node's state explains."""
-        if settled := self.find_shortfall(tally.settled):
-            return settled
-        at_risk = (one for one in tally.current.files if one.is_at_risk(len(self.members)))
-        if all(self._explain(group.holders).cause in _PASSING_CAUSES for group in at_risk):
-            return None
-        if not self.compared >= self.members - set(self.unknown):
-            return None  # the number would be too high
-        if any(one not in self.latest for one in self.members):
-            return None  # likewise: this node has just started, and has not heard from all others
-        shortfall = self.find_shortfall(tally.current)
-        return shortfall and replace(shortfall, needs_attention=False)
+    def shortfall_to_report(self, tally: Tally, own_id: int) -> Shortfall | None:
+        """Return the current shortfall. Only the overdue files decide if it needs attention."""
+        shortfall = self.find_shortfall(tally.current, own_id)
+        overdue = (one for one in tally.overdue.files if one.is_at_risk(len(self.members)))
+        causes = {self._explain(group.holders).cause for group in overdue}
+        return shortfall and replace(shortfall, needs_attention=not causes <= _EXPECTED_CAUSES)
 
     def _describe_files(
         self, holders: frozenset[int], files: int, size: int, *, is_certain: bool
