@@ -7,12 +7,11 @@
     in the last week   the last version written in each hour
     before that        the last version written on each day (UTC)
 
-The last deleted version in each interval is retained too. Otherwise a path that was written again
-would appear to be new. At most about 300 versions remain in addition to those of the last hour,
-however often a file is saved. This matches how users remember a file: by the minute today, and by
-the day after a week. Each interval consists of whole intervals of the row above. A version that is
-retained today was therefore not removed yesterday, and nodes that thin at different times retain
-the same versions.
+This applies only to expendable versions (`storage.maintenance.thinning`). At most about 300 of
+them remain in addition to those of the last hour, however often a file is saved. This matches how
+users remember a file: by the minute today, and by the day after a week. Each interval consists of
+whole intervals of the row above. A version that is retained today was therefore not removed
+yesterday, and nodes that thin at different times retain the same versions.
 """
 
 from collections.abc import Iterable
@@ -32,7 +31,6 @@ class Span(NamedTuple):
 
     written: int
     replaced: int
-    is_deleted: bool = False  # whether it was deleted, and not replaced at once
 
 
 def removable_versions(spans: Iterable[Span], now_ms: int, keep_ms: int) -> set[Span]:
@@ -42,14 +40,14 @@ def removable_versions(spans: Iterable[Span], now_ms: int, keep_ms: int) -> set[
     was replaced.
     """
     gone: set[Span] = set()
-    last: dict[tuple[int, int, bool], Span] = {}
+    last: dict[tuple[int, int], Span] = {}
     for span in sorted(spans):
         age = now_ms - span.replaced
         if age >= keep_ms:
             gone.add(span)
         elif age >= HOUR_MS:
             length = next((length for upto, length in _INTERVALS if age < upto), DAY_MS)
-            interval = length, span.written // length, span.is_deleted
+            interval = length, span.written // length
             if interval in last:
                 gone.add(last[interval])
             last[interval] = span

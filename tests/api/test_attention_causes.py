@@ -119,7 +119,7 @@ def test_old_versions_are_listed_only_while_they_block_uploads(
     eviction._REPORT.write(call.repository, report)
     disk_space = call.repository.store.disk_space
     monkeypatch.setattr(disk_space, "available_bytes", lambda: 0)
-    assert "2 files" in attention(call)["versions-fill-disk"]["text"]
+    assert "2 protected old versions" in attention(call)["versions-fill-disk"]["text"]
     monkeypatch.setattr(disk_space, "available_bytes", disk_space.total)
     assert attention(call) == {}
 

@@ -24,7 +24,8 @@ rename at the same time must have at least one of the two names.
 
 A version that a server no longer shows was replaced, deleted or discarded. All such versions are
 less than an hour old, so they must be readable on every server. The clock then advances by several
-hours, and the last version of each ten-minute interval must remain.
+hours, and the last version of each ten-minute interval must remain. So must every content that was
+replaced or deleted only in folders other than the one that wrote it. Each folder has its own key.
 """
 
 import asyncio
@@ -178,6 +179,8 @@ class Past:
 
     def __init__(self) -> None:
         self.had: set[Place] = set()
+        self.writers: dict[str, int] = {}  # the folder that wrote each content
+        self.ended_by: dict[str, set[int]] = {}  # the folders that replaced or deleted it
 
     def note(self, host: Host) -> None:
         """Note what a server shows now."""
@@ -205,10 +208,19 @@ class Past:
             if one.end != "given up":
                 place = path, one.arrived_ms // TEN_MINUTES_MS
                 latest[place] = max(latest.get(place, one), one, key=lambda one: one.arrived_ms)
+        remaining = {content for content, _ in _shown(host) | {place for place, _ in _kept(host)}}
         return [
-            f"past thinned too much: {one.version.id} of {path}"
-            for (path, _), one in latest.items()
-            if (path, one.version.id) not in after
+            *(
+                f"past thinned too much: {one.version.id} of {path}"
+                for (path, _), one in latest.items()
+                if (path, one.version.id) not in after
+            ),
+            *(
+                f"someone else's work thinned out: {content[:8]} of {path}"
+                for content, path in sorted(self.had)
+                if content not in remaining
+                and self.writers.get(content) not in self.ended_by.get(content, ())
+            ),
         ]
 
 
@@ -258,6 +270,7 @@ class Folder:
         self.host = host
         self.world = world
         self.options = Options()
+        self.key = world.hosts[0].here.make_key()[0]
         self._unanswered: set[Place] = set()
 
     # People
@@ -280,6 +293,7 @@ class Folder:
     def _new(self) -> Path:
         made = self.aside / f"new{next(self.world.numbers)}"
         made.write_text(f"{self.number} {made.name}")
+        self.world.past.writers[digest(made.read_bytes())] = self.number
         return made
 
     def _put(self, made: Path, path: str) -> None:
@@ -300,6 +314,7 @@ class Folder:
         if leaf is not None:
             self.world.tell(f"folder {self.number}: {path} was {leaf.content[:8]}")
             self.world.truth.end((leaf.content, path), successor)
+            self.world.past.ended_by.setdefault(leaf.content, set()).add(self.number)
 
     # Its client
 
@@ -322,7 +337,7 @@ class Folder:
                 _end_with(ours, lambda: hook(next(moments), is_done))
 
         wire.hook = moment
-        async with self.host.client(wire) as client:
+        async with self.host.client(wire, self.key) as client:
             sync = FolderSync(self.path, client, "/", self.options, self.ledger)
             try:
                 async with sync:
@@ -427,6 +442,7 @@ class World:
         self.folders = [
             Folder(self.base, number, self.hosts[homes[number]], self) for number in range(FOLDERS)
         ]
+        await self.exchange()  # the keys
         return self
 
     async def __aexit__(self, *_: object) -> None:

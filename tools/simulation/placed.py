@@ -31,7 +31,7 @@ from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_en
 from aeorsync.errors import AeorError, CorruptError, ReadOnlyError, UnavailableError
 from aeorsync.node.cluster.connections.peer_connection import PeerConnection
 from aeorsync.node.cluster.content_fetcher import ContentFetcher
-from aeorsync.node.cluster.placement import rebalancer as keeper_module
+from aeorsync.node.cluster.placement import history_fetcher
 from aeorsync.node.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.node.cluster.placement.departure import Departure
 from aeorsync.node.cluster.placement.history_handover import fetch_requested_versions
@@ -53,6 +53,7 @@ from aeorsync.node.storage.records.placement import Placement
 from aeorsync.node.storage.snapshots.snapshots import retained_trees
 from aeorsync.node.storage.store.base import StoredChunk
 from aeorsync.node.storage.store.compression import PLAIN, is_intact
+from aeorsync.node.storage.tree.snapshot_records import history_owner_key
 from aeorsync.node.storage.tree.views import is_system_key
 from aeorsync.remote.peer import ChunkReceiver, PeerClient
 from aeorsync.runtime.progress import ignore_progress
@@ -234,7 +235,7 @@ class Placed(Small):
     def scaled(cls) -> Iterator[None]:
         """Two chunks make a manifest, three entries a tree node, and nobody pauses."""
         with (
-            patch.object(keeper_module, "HISTORY_SCAN_PAUSE_S", 0.0),
+            patch.multiple(history_fetcher, SCAN_PAUSE_S=0.0, RETRY_S=0.0),
             patch.object(manifest, "MAX_INLINE_REFS", 1),
             patch.object(merkle, "_BOUNDARY", (1 << 32) // 3),
         ):
@@ -514,7 +515,7 @@ class Placed(Small):
             with node.repository.view() as view:
                 past = [*view.tombstones(system=True)]
             for key, data in past:
-                if not (node.placement.is_limited_at(key) and node.placement.is_placed_here(key)):
+                if is_system_key(history_owner_key(key)) or not node.placement.is_placed_here(key):
                     continue
                 for content in self._files(decode_entry(data).versions):
                     if any(other.holds(content) for other in nodes):

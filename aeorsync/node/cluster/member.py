@@ -68,6 +68,7 @@ from aeorsync.node.cluster.peers.scope import WriteRights
 from aeorsync.node.cluster.peers.sync_stats import CycleStopped, SyncStats
 from aeorsync.node.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.node.cluster.placement.departure import Departure
+from aeorsync.node.cluster.placement.history_fetcher import HistoryFetcher
 from aeorsync.node.cluster.placement.rebalancer import Rebalancer
 from aeorsync.node.cluster.pull.downloads import Downloads
 from aeorsync.node.cluster.pull.referrals import Referrals
@@ -178,11 +179,13 @@ class Member:
         # Fetches chunks that a client reads and that are not stored locally.
         self.content_fetcher = ContentFetcher(repository, self.active_peer_clients, self.downloads)
         self.confirmations = StorageConfirmations(repository, connections, wall)
+        pulled = ContentFetcher(repository, self._automatic_sources, self.downloads)
         self.rebalancer = Rebalancer(
             self.confirmations,
             self.content_fetcher,
             defaults.replace_after_s,
             lambda: {node: report.is_full for node, report in self.reports.current().items()},
+            HistoryFetcher(repository, self.content_fetcher, pulled, stats.is_idle),
         )
         whole = ContentFetcher(
             repository, partial(self.active_peer_clients, is_whole=True), self.downloads
@@ -480,6 +483,17 @@ class Member:
             for connection in sorted(self.connections.active(), key=_latency_sort_key)
             if connection.remote is not None
             and not (is_whole and self.rights.for_incoming(connection.record).is_filtered)
+        ]
+
+    def _automatic_sources(self) -> list[PeerClient]:
+        """Return the connections to the peers whose whole past this node pulls by itself."""
+        return [
+            connection.remote
+            for connection in sorted(self.connections.active(), key=_latency_sort_key)
+            if connection.remote is not None
+            and connection.record.pulls
+            and connection.record.start_time is None
+            and self._context.defaults.auto_sync
         ]
 
     def _has_several_sources(self) -> bool:

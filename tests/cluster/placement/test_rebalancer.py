@@ -10,7 +10,7 @@ from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Content
 from aeorsync.node.cluster.content_fetcher import ContentFetcher
-from aeorsync.node.cluster.placement import rebalancer as fetching
+from aeorsync.node.cluster.placement import history_fetcher as fetching
 from aeorsync.node.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.node.cluster.placement.content_scan import iter_missing_old_versions
 from aeorsync.node.cluster.placement.rebalancer import Rebalancer
@@ -20,6 +20,7 @@ from aeorsync.node.storage.records.placement import Placement
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.snapshots import snapshots
 from tests.support.cluster.placement import Story
+from tests.support.storage.maintenance import FakeDisk
 from tests.support.storage.repositories import memory_repository, put
 from tests.support.timing.clock import FakeClock
 from tools.simulation.placed import FOLDER, PlacedNode
@@ -187,6 +188,29 @@ async def test_surplus_old_versions_are_dropped_once_the_holders_have_them(
         assert node.holds(between) is node.holds(it.content) is (node is not it.writer)
 
 
+@pytest.mark.parametrize("has_limit_elsewhere", [False, True])
+async def test_all_nodes_fetch_the_old_versions_and_the_trash_after_a_limit_is_lifted(
+    it: Story, *, has_limit_elsewhere: bool
+) -> None:
+    between = await save_twice(it)
+    it.writer.repository.commit(lambda draft: delete(draft, it.path)).result(0)
+    if has_limit_elsewhere:
+        it.writer.repository.policies.update(parse("/other"), {"copies": 1}).result(0)
+    it.writer.repository.policies.remove(FOLDER).result(0)
+    await it.run.quiet()
+    last = it.writer.repository.store_bytes(b"the last film")
+    assert all(node.holds(one) for node in it.run.up() for one in (it.content, between, last))
+
+
+async def test_old_versions_without_a_limit_leave_a_tenth_of_the_disk_free(it: Story) -> None:
+    it.writer.repository.policies.remove(FOLDER).result(0)
+    await it.run.quiet()
+    tight, roomy = it.keepers
+    tight.disk.disk_space = FakeDisk(size=100_000, free=10_000)  # type: ignore[misc]
+    between = await save_twice(it)
+    assert (tight.holds(between), roomy.holds(between)) == (False, True)
+
+
 async def test_surplus_old_version_stays_until_all_holders_have_it(it: Story) -> None:
     between = await save_twice(it)
     name = between.refs[:32]
@@ -198,8 +222,8 @@ async def test_surplus_old_version_stays_until_all_holders_have_it(it: Story) ->
 async def test_next_scan_finds_what_one_scan_left_out(
     it: Story, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def one_by_one(repository: Repository) -> Iterator[dict[Content, bytes]]:
-        for some in iter_missing_old_versions(repository):
+    def one_by_one(repository: Repository, *, everywhere: bool) -> Iterator[dict[Content, bytes]]:
+        for some in iter_missing_old_versions(repository, everywhere=everywhere):
             yield from ({content: key} for content, key in some.items())
 
     monkeypatch.setattr(fetching, "iter_missing_old_versions", one_by_one)

@@ -9,12 +9,20 @@ from aeorsync.core.hashing import content_hash
 from tests.support.commands.processes import SOON, Run, told
 from tests.support.disks.small_disk import fill_disk, remove_files, tmpfs
 from tests.support.nodes.idle import await_idle
-from tests.support.nodes.processes import NodeProcess, have_same_tree, pair
+from tests.support.nodes.processes import NodeProcess, have_same_tree, pair, wait_until
+from tests.support.processes.patches import patched
 from tests.support.seeded import seeded_bytes
 from tests.support.timing.clock import skewed
 
 OLD = seeded_bytes(3_000_000)
 DELETED = seeded_bytes(50_000)
+
+
+def scan_history_after(seconds: float) -> dict[str, str]:
+    return patched(
+        "from aeorsync.node.cluster.placement import history_fetcher",
+        f"history_fetcher.SCAN_PAUSE_S = {seconds}",
+    )
 
 
 def write_history(node: NodeProcess) -> None:
@@ -29,6 +37,22 @@ def check_history(node: NodeProcess, run: Run) -> None:
     run("restore", "/docs/edited", "--version", kept["version"], *node.client_flags)
     run("restore", "/docs/deleted", *node.client_flags)
     assert (node.read("/docs/edited"), node.read("/docs/deleted")) == (OLD, DELETED)
+
+
+def test_a_new_node_fetches_the_history_by_itself(tmp_path: Path, run: Run) -> None:
+    with NodeProcess(tmp_path / "old", *SOON) as old:
+        write_history(old)
+        with old.start_peer(tmp_path / "new", *SOON, **scan_history_after(0)) as new:
+            await_idle(old, new)
+
+            def has_history() -> bool:
+                paths = ("edited", "deleted")
+                kept = [new.get(f"/versions/history/docs/{path}")["kept"] for path in paths]
+                return all(some and not some[0].get("content_missing") for some in kept)
+
+            wait_until(has_history)
+            old.kill()
+            check_history(new, run)
 
 
 @pytest.mark.parametrize("policy", [None, "/docs", "/other"])
@@ -59,7 +83,7 @@ def test_cluster_leave_fails_while_the_other_node_has_no_space_for_the_history(
 ) -> None:
     with tmpfs(tmp_path / "disk", "48m") as disk, NodeProcess(tmp_path / "old", *SOON) as old:
         write_history(old)
-        with old.start_peer(disk / "new", *SOON) as new:
+        with old.start_peer(disk / "new", *SOON, **scan_history_after(3600)) as new:
             await_idle(old, new)
             assert have_same_tree(old, new)
             (disk / "slack").write_bytes(bytes(2_500_000))
@@ -94,7 +118,7 @@ def test_a_full_node_refuses_a_flood_until_an_administrator_frees_space(
         assert replies[-1].status_code == 507
         assert "last good versions" in replies[-1].json()["error"]
         node.collect_garbage()
-        assert b"last good version of" in b" ".join(
+        assert b"protected old versions" in b" ".join(
             run("status", *node.client_flags).stdout.split()
         )
 

@@ -229,10 +229,10 @@ def test_a_deleted_file_with_an_old_date_is_not_thinned_out_for_an_older_version
 
 
 def test_thinned_version_is_not_pulled_back_from_a_peer(node, other, clock) -> None:
-    write_versions(node, clock, b"one", b"two", b"three", stands=2 * MIN_LIFETIME_MS)
+    write_versions(node, clock, b"one", b"two", b"three", b"four", stands=2 * MIN_LIFETIME_MS)
     exchange(node, other)
     clock.now += 2 * HOUR_MS
-    assert (remove_surplus_versions(node), past_contents(node)) == (1, {b"two": "replaced"})
+    assert (remove_surplus_versions(node), {*past_contents(node)}) == (1, {b"one", b"three"})
     with other.view() as view:
         assert make_plan(node, [pack(list(view.tombstones(system=True)))]).new_entries == []
 

@@ -1,4 +1,4 @@
-"""A full disk refuses uploads before it evicts the last good version of many files."""
+"""A full disk refuses uploads before it evicts a last good version or someone's work."""
 
 from random import Random
 
@@ -39,9 +39,8 @@ def fill_disk(node: Repository) -> None:
 
 
 @pytest.mark.parametrize("rounds", [1, 3])
-@pytest.mark.parametrize("is_full", [True, False], ids=["full disk", "over a quarter"])
 def test_a_flood_of_versions_does_not_evict_the_last_good_ones(
-    node: Repository, clock: FakeClock, rounds: int, *, is_full: bool
+    node: Repository, clock: FakeClock, rounds: int
 ) -> None:
     outdated = rewrite(node, "outdated", PATHS)
     clock.now += DAY_MS
@@ -51,27 +50,26 @@ def test_a_flood_of_versions_does_not_evict_the_last_good_ones(
         rewrite(node, f"bad {number}", PATHS)
         clock.now += 2 * HOUR_MS
     clock.now += 9 * DAY_MS
-    node.store.disk_space = FakeDisk(size=SIZE, free=SIZE)  # type: ignore[misc]
-    if is_full:
-        fill_disk(node)
+    remove_surplus_versions(node)
+    fill_disk(node)
     GarbageCollector(node, clock).run()
     assert good <= stored_chunk_ids(node)
     assert not outdated & stored_chunk_ids(node)
     status = eviction.describe_evictions(node, clock.now) or ""
-    assert f"{6 * rounds} old versions" in status
-    assert ("last good version of 6 files" in status) == is_full
+    assert "evicted" in status
+    assert "6 protected old versions" in status
     assert eviction.describe_evictions(node, clock.now + 8 * DAY_MS) is None
     node.store.disk_space = FakeDisk(size=SIZE, free=SIZE)  # type: ignore[misc]
     assert "too full" not in (eviction.describe_evictions(node, clock.now) or "")
 
 
-def test_versions_are_not_listed_while_they_take_under_a_quarter_of_the_disk(
+def test_versions_are_not_listed_while_the_disk_has_room(
     node: Repository, clock: FakeClock
 ) -> None:
-    rewrite(node, "first", PATHS)
-    rewrite(node, "second", PATHS[:1])
+    for seed in "abc":
+        rewrite(node, seed, PATHS)
     clock.now += 9 * DAY_MS
-    node.store.disk_space = FakeDisk(size=8 * SIZE, free=SIZE)  # type: ignore[misc]
+    node.store.disk_space = FakeDisk(size=20 * SIZE, free=SIZE // 2)  # type: ignore[misc]
     assert eviction.plan_eviction(node, clock.now, lambda: None, 0.2) is eviction.NO_EVICTION
 
 
@@ -79,8 +77,10 @@ def test_no_version_is_evicted_within_an_hour_of_its_replacement(
     node: Repository, clock: FakeClock
 ) -> None:
     collector = GarbageCollector(node, clock)
-    first = rewrite(node, "first", ["/f"])
+    rewrite(node, "good", ["/f"])
     clock.now += GRACE_MS
+    first = rewrite(node, "first", ["/f"])
+    clock.now += 2 * HOUR_MS
     rewrite(node, "second", ["/f"])
     fill_disk(node)
     clock.now += 59 * MINUTE_MS
@@ -94,36 +94,49 @@ def test_no_version_is_evicted_within_an_hour_of_its_replacement(
     assert "1 old version " in (eviction.describe_evictions(node, clock.now) or "")
 
 
-def test_one_large_file_that_is_rewritten_often_does_not_block_uploads(
+def test_the_last_good_version_of_a_sole_large_file_is_protected(
     node: Repository, clock: FakeClock
 ) -> None:
-    good, large = rewrite(node, "good", PATHS, 100), rewrite(node, "first", ["/disk.img"])
+    good = rewrite(node, "first", ["/disk.img"])
     clock.now += DAY_MS
-    rewrite(node, "edited", PATHS, 100)
     rewrite(node, "second", ["/disk.img"])
     clock.now += GRACE_MS
     fill_disk(node)
     GarbageCollector(node, clock).run()
-    assert not large & stored_chunk_ids(node)
     assert good <= stored_chunk_ids(node)
 
 
-def test_after_a_restore_the_bad_versions_are_evicted_and_the_rest_stay_protected(
+def test_the_last_good_version_outlasts_the_thinning_of_a_long_series(
+    node: Repository, clock: FakeClock
+) -> None:
+    rewrite(node, "outdated", ["/f"])
+    clock.now += DAY_MS
+    good = rewrite(node, "good", ["/f"])
+    clock.now += DAY_MS
+    fill_disk(node)
+    collector = GarbageCollector(node, clock)
+    for number in range(40):
+        rewrite(node, f"bad {number}", ["/f"])
+        clock.now += 8 * HOUR_MS
+        remove_surplus_versions(node)
+    collector.run()
+    assert good <= stored_chunk_ids(node)
+
+
+def test_a_version_that_a_restore_replaced_is_not_evicted(
     node: Repository, clock: FakeClock
 ) -> None:
     good = rewrite(node, "good", PATHS)
     before_ms = clock.now + HOUR_MS
     clock.now += DAY_MS
-    rewrite(node, "bad", PATHS[:1])
-    bad = rewrite(node, "bad", PATHS[1:])
-    clock.now += DAY_MS
-    for path in PATHS[1:]:
+    edits = rewrite(node, "edited", PATHS)
+    clock.now += HOUR_MS
+    for path in PATHS:
         commit_operation(node, restore_to_time, parse(path), before_ms, EVERYTHING)
     clock.now += GRACE_MS
     fill_disk(node)
     GarbageCollector(node, clock).run()
-    assert good <= stored_chunk_ids(node)
-    assert not bad & stored_chunk_ids(node)
+    assert good | edits <= stored_chunk_ids(node)
 
 
 def test_an_administrator_can_remove_protected_versions(

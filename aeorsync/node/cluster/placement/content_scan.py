@@ -9,6 +9,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from aeorsync.core.dicts import without_keys
+from aeorsync.core.paths import from_key
 from aeorsync.core.tree.nodes import EMPTY_ROOT, child_id, decode_node
 from aeorsync.core.versions import Content, Version, decode_entry, references
 from aeorsync.errors import CorruptError
@@ -106,21 +107,34 @@ def iter_stored_old_versions(repository: Repository) -> Generator[list[SurplusFi
 
 
 def iter_missing_old_versions(
-    repository: Repository,
+    repository: Repository, *, everywhere: bool
 ) -> Generator[dict[Content, bytes]]:
     """Yield the deleted files and old versions that are missing locally, each with a key.
 
-    Only folders that limit their copies are included, and evicted versions are left out. The
-    caller must close the iterator.
+    Without ``everywhere``, only folders that limit their copies are included. Evicted versions are
+    left out. The caller must close the iterator.
     """
     placement, since = repository.placement, read_cutoffs(repository)
+
+    def belongs_here(key: bytes) -> bool:
+        if placement.is_limited_at(key):
+            return placement.is_placed_here(key)
+        owner = history_owner_key(key)
+        if not everywhere or is_system_key(owner):
+            return False
+        return not key.startswith(REPLACED) or bool(
+            repository.version_retention_s(from_key(owner))
+        )
+
     with repository.view() as view:
-        # A live path also holds a deleted file, if another version was written concurrently.
-        for entries in _iter_entry_batches(repository, [view.head.root, view.head.tombstone_root]):
+        # A live path also holds a deleted file, if another version was written concurrently. That
+        # justifies a scan of all files only if other nodes wait for this copy.
+        roots = [view.head.root] if placement.is_limited else []
+        for entries in _iter_entry_batches(repository, [*roots, view.head.tombstone_root]):
             wanted = {
                 version.content: key
                 for key, data in entries
-                if placement.is_limited_at(key) and placement.is_placed_here(key)
+                if belongs_here(key)
                 for version in _versions_with_chunks(data)
                 if version.deleted
                 if version.updated

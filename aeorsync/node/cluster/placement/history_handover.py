@@ -1,12 +1,11 @@
 """Copies deleted files and old versions to a remaining node before this node leaves.
 
-Replication gives every node the list of these versions, but not their contents. A node has only
-the contents that it received while they were current. The leaving node therefore asks which
-versions the other node can read, has it fetch the rest (`fetch_requested_versions`), and asks
-again.
+Every node lists these versions, but fetches their contents only when it is idle and has room to
+spare (`cluster.placement.history_fetcher`). The leaving node therefore asks which versions the
+other node can read, has it fetch the rest (`fetch_requested_versions`), and asks again.
 
-Folders that limit their copies are not handled here, because their nodes fetch the version history
-themselves (`cluster.placement.rebalancer`).
+Folders that limit their copies are not handled here, because their nodes always fetch the version
+history themselves.
 """
 
 from collections.abc import Sequence

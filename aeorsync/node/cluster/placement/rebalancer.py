@@ -25,16 +25,15 @@ from aeorsync.core.paths import from_key
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.versions import Content
 from aeorsync.node.cluster.content_fetcher import ContentFetcher
-from aeorsync.node.cluster.placement.confirmations import HISTORY_FETCHED_FOR, StorageConfirmations
+from aeorsync.node.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.node.cluster.placement.content_scan import (
     SurveyResult,
     is_stored_locally,
-    iter_missing_old_versions,
     scan_placement,
 )
+from aeorsync.node.cluster.placement.history_fetcher import RESERVE_DIVISOR, HistoryFetcher
 from aeorsync.node.cluster.pull.fetch import group_by_size
 from aeorsync.node.storage.records.placement import NodeSpace
-from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.tree.views import is_system_key
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import loop_time
@@ -52,12 +51,6 @@ _GROUP_BYTES: Final = 16 * MIB
 _MAX_LISTED_PATHS: Final = 10
 _NO_SOURCE: Final = "no reachable node has them"
 _NO_ROOM_TO_STAND_IN: Final = "this node has too little space for all files of a full node"
-_STAND_IN_RESERVE_DIVISOR: Final = 10
-
-HISTORY_SCAN_PAUSE_S: Final = 300.0
-"""Seconds between scans for missing old versions, while the placement is unchanged."""
-_MAX_VERSIONS_PER_SCAN: Final = 100_000
-"""Maximum number of files per scan; the next scan finds the rest."""
 
 _log = get_logger(__name__)
 
@@ -74,10 +67,12 @@ class Rebalancer:
         source: ContentFetcher,
         replace_after_s: float,
         fullness: Callable[[], Mapping[int, bool]] = dict,
+        history: HistoryFetcher | None = None,
     ) -> None:
         """After ``replace_after_s``, others take over the copies of a missing or full node.
 
         ``fullness`` returns whether each node is full. It omits the nodes that do not report.
+        Without ``history``, all old versions are fetched through ``source``.
         """
         self._repository, self._placement = holdings.repository, holdings.repository.placement
         self._connections = holdings.connections
@@ -86,7 +81,7 @@ class Rebalancer:
         self._replace_after_s = replace_after_s
         self._fullness = fullness
         self._full_since: dict[int, float] = {}
-        self._history_fetcher = HistoryFetcher(holdings.repository, source)
+        self._history_fetcher = history or HistoryFetcher(holdings.repository, source, source)
         self._reported_digest: str | None = None
         self._checked_failed = self._placement.failed  # the failed nodes that `_moves` is for
         self._last_scan: tuple[int, list[Content]] = (0, [])
@@ -248,7 +243,7 @@ class Rebalancer:
     def _files_that_fit(self, contents: Iterable[Content], own_bytes: int) -> list[Content]:
         """Return the files that a stand-in has room for after its own. Blocking."""
         disk = self._repository.store.disk_space
-        room = disk.available_bytes() - disk.total() // _STAND_IN_RESERVE_DIVISOR - own_bytes
+        room = disk.available_bytes() - disk.total() // RESERVE_DIVISOR - own_bytes
         fitting = []
         for content in contents:
             if content.size <= room:
@@ -288,68 +283,3 @@ class Rebalancer:
             problem=(problem or _NO_SOURCE) if left else moves.problem,
         )
         return left
-
-
-class HistoryFetcher:
-    """Fetches the old versions and deleted files of this node. Belongs to one event loop.
-
-    If a folder limits its copies, the nodes that store a file also store its version history.
-    Current files have priority: this fetch starts when all of them are present, and stops when one
-    is missing. It runs every few minutes, and immediately after the placement changes.
-
-    Versions that this node evicted to free space are not fetched again
-    (`storage.maintenance.eviction`).
-    """
-
-    def __init__(self, repository: Repository, source: ContentFetcher) -> None:
-        self._repository, self._placement = repository, repository.placement
-        self._source = source
-        self._digest = self._tried = ""
-        self._scanned_tombstone_root: bytes | None = None
-        self._again_at = 0.0
-
-    async def fetch_missing(self, digest: str) -> None:
-        """Fetch missing old versions if a scan is due.
-
-        All current files must be present for the placement with this `Placement.digest`.
-        """
-        if not digest or (digest == self._digest and loop_time() < self._again_at):
-            return
-        tombstone_root = self._repository.head.tombstone_root
-        if (digest, tombstone_root) == (self._digest, self._scanned_tombstone_root):
-            return
-        lacking = await blocking.run(self._find_missing_contents)
-        left, is_broken = len(lacking), False
-        for group in group_by_size(lacking):
-            if await blocking.run(self._may_lack_current_files, digest):
-                return
-            missing, problem = await self._source.fetch_files(group, is_own=True)
-            left -= len(group) - len(missing)
-            is_broken |= problem is not None
-        await blocking.run(self._repository.flush)
-        if lacking:
-            _log.info("assigned old versions fetched", files=len(lacking) - left, left=left)
-        if len(lacking) > _MAX_VERSIONS_PER_SCAN and left < len(lacking):
-            return  # the next scan continues immediately; until then nothing counts as lost
-        if is_broken and digest != self._tried:
-            self._tried = digest  # retry once: a peer may have been offline briefly
-            return
-        if digest != self._digest:
-            await blocking.run(HISTORY_FETCHED_FOR.write, self._repository, digest)
-        self._digest, self._scanned_tombstone_root = digest, None if left else tombstone_root
-        self._again_at = loop_time() + HISTORY_SCAN_PAUSE_S
-
-    def _find_missing_contents(self) -> list[Content]:
-        found: dict[Content, bytes] = {}
-        if self._repository.store.disk_space.is_low:
-            return []
-        with closing(iter_missing_old_versions(self._repository)) as steps:
-            for some in steps:
-                found.update(some)
-                if len(found) > _MAX_VERSIONS_PER_SCAN:
-                    break
-        return [*found]
-
-    def _may_lack_current_files(self, digest: str) -> bool:
-        """Return whether a current file may be missing. Blocking."""
-        return self._placement.has_missing_content or self._placement.digest != digest

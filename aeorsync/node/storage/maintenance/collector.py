@@ -11,8 +11,7 @@ The following data is in use:
 - chunks that were touched less than `GRACE_MS` ago. On a full disk the grace period is
   `FULL_DISK_GRACE_MS`, the time that a client may need to commit an upload.
 
-The content of replaced versions is evicted if it takes too much disk space
-(`storage.maintenance.eviction`).
+On a full disk, the content of some replaced versions is evicted (`storage.maintenance.eviction`).
 
 If a folder limits its number of copies, this node removes the files that other nodes have
 confirmed they store (`storage.maintenance.droppable_files`).
@@ -301,8 +300,8 @@ class _CollectionRun:
             randomness.bits(64),
             self._check_stop,
             deleted_since=self.criteria.deleted_since,
-            replaced_since=self.criteria.eviction.replaced_since,
-            protected=self.criteria.eviction.protected,
+            replaced_since=self.criteria.eviction.recent_since,
+            evicted=self.criteria.eviction.keys,
             placement=self.repository.placement,
             droppable=self.criteria.droppable,
             is_precise=self._is_precise,

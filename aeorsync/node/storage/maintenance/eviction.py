@@ -1,26 +1,20 @@
 """Selects the replaced versions that garbage collection evicts, and reports the result.
 
-Replaced versions may use a quarter of the disk. On a full disk they are evicted, least recently
-replaced first, until a twentieth of the disk is free. Garbage counts as free space even if it is
-too new to be swept, so a failed upload never causes an eviction.
+Versions are evicted only from a full disk, least recently replaced first, until a twentieth of the
+disk is free. Garbage counts as free space even if it is too new to be swept, so a failed upload
+never causes an eviction.
 
-The following versions are never evicted. A full node rejects uploads instead.
-
-- Versions that were replaced in the last hour.
-- The *last good version* of each file, which is the version before its latest series of changes. A
-  series ends with a pause of `SERIES_GAP_MS`, and a restore does not start a series. Ransomware
-  therefore cannot displace this version by writing a file repeatedly. A last good version is not
-  protected if it exceeds a quarter of the total size of all last good versions, so that one large,
-  frequently rewritten file cannot block all uploads.
+Only expendable versions are evicted (`storage.maintenance.thinning`), and only an hour after they
+were replaced. All others are *protected*: a full node rejects uploads instead.
 
 Only content is evicted. The list of versions remains, and a restore fetches the content from
 another node that still has it (`api.snapshots.restores`). The node records its evictions so that
-it does not fetch the evicted content again automatically (`cluster.placement.rebalancer`).
+it does not fetch the evicted content again automatically (`cluster.placement.history_fetcher`).
 """
 
-import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from operator import itemgetter
 from typing import Final, NamedTuple
 
 import msgspec
@@ -31,7 +25,7 @@ from aeorsync.core.plurals import format_count, format_size
 from aeorsync.core.times import DAY_MS, HOUR_MS, utc_datetime
 from aeorsync.node.storage.chunk_access import file_chunk_ids
 from aeorsync.node.storage.maintenance.marking import GarbageMarker
-from aeorsync.node.storage.maintenance.thinning import BATCH, ReplacedVersion, replaced_by_path
+from aeorsync.node.storage.maintenance.thinning import BATCH, replaced_by_path
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.snapshots.snapshots import retained_roots
 from aeorsync.node.storage.store.base import MAINTENANCE_NOTES
@@ -40,14 +34,8 @@ from aeorsync.node.storage.tree.views import View
 from aeorsync.runtime import randomness
 from aeorsync.runtime.log import get_logger
 
-VERSION_SPACE_DIVISOR: Final = 4
-"""Unprotected versions take at most the size of the disk divided by this."""
-SERIES_GAP_MS: Final = 12 * HOUR_MS
-"""Minimum gap between two series of changes to a file."""
 _FREE_SPACE_DIVISOR: Final = 20
 """On a full disk, eviction frees the size of the disk divided by this."""
-_OUTLIER_DIVISOR: Final = 4
-"""A last good version is protected up to the size of all of them divided by this."""
 _REPORT_MS: Final = 7 * DAY_MS
 """Time for which the status reports an eviction."""
 _DELETED: Final = LocalRecord(MAINTENANCE_NOTES, "deleted since", DECIMAL)
@@ -92,8 +80,9 @@ class _StoredVersion(NamedTuple):
 class EvictionPlan:
     """The replaced versions that one garbage collection evicts."""
 
-    replaced_since: int = 0  # versions that were replaced before this time are evicted
-    protected: frozenset[bytes] = frozenset()  # except those with these tree keys
+    recent_since: int = 0  # versions that were replaced at or after this time always stay
+    replaced_since: int = 0  # expendable versions that were replaced before this time are evicted
+    keys: frozenset[bytes] = frozenset()  # their tree keys
     evicted: Sequence[_StoredVersion] = ()
     # The protected versions that occupy space, if the disk is still low on space.
     blocking: Sequence[_StoredVersion] = ()
@@ -112,69 +101,44 @@ def plan_eviction(
     Raises `CorruptError` if the current tree is damaged.
     """
     disk_space = repository.store.disk_space
-    total, held = disk_space.total(), repository.store.sizes().chunk_bytes
-    lacking = (
-        total // _FREE_SPACE_DIVISOR - disk_space.available_bytes() if disk_space.is_low else 0
-    )
-    budget = total // VERSION_SPACE_DIVISOR
-    if lacking <= 0 and (held <= budget or _size_of_all_versions(repository, check) <= budget):
+    lacking = disk_space.total() // _FREE_SPACE_DIVISOR - disk_space.available_bytes()
+    if not disk_space.is_low or lacking <= 0:
         return NO_EVICTION
-    # Trees of snapshots list replaced versions, too, but need none of their bytes.
-    marks = GarbageMarker(repository.store, randomness.bits(64), check, replaced_since=sys.maxsize)
+    recent_since = now_ms - HOUR_MS
+    marks = GarbageMarker(
+        repository.store, randomness.bits(64), check, replaced_since=recent_since
+    )
     with repository.view() as view:
         marks.add_head_tree(view.head.root)
         for root, name in retained_roots(repository).items():
             marks.add_snapshot_tree(root, name)
-        protected, others = _split_protected_versions(view, check)
-        last_good = _mark_and_measure_versions(repository, view, protected, marks, check)
-        versions = _mark_and_measure_versions(repository, view, others, marks, check)
-    if lacking > 0:
-        swept = repository.store.compact(pack_garbage, lambda: True, dry_run=True).freed_bytes
-        lacking = max(0, lacking - swept - _unused_bytes(repository, marks, check))
-    since = _cutoff_for_budget(versions, min(budget, sum(one.size for one in versions) - lacking))
-    since = min(since, now_ms - HOUR_MS)
+        protected, expendable = _split_protected_versions(view, check)
+        blocking = _mark_and_measure_versions(repository, view, protected, marks, check)
+        versions = _mark_and_measure_versions(repository, view, [*expendable], marks, check)
+    swept = repository.store.compact(pack_garbage, lambda: True, dry_run=True).freed_bytes
+    lacking = max(0, lacking - swept - _unused_bytes(repository, marks, check))
+    since = _cutoff_for_budget(versions, sum(one.size for one in versions) - lacking)
+    since = min(since, recent_since)
+    keys = frozenset(key for key, replaced_ms in expendable.items() if replaced_ms < since)
     evicted = [one for one in versions if one.replaced_ms < since]
     is_short = sum(one.size for one in evicted) < lacking
-    return EvictionPlan(since, frozenset(protected), evicted, last_good if is_short else ())
-
-
-def _size_of_all_versions(repository: Repository, check: Callable[[], None]) -> int:
-    """Return the size of all replaced versions, as if they shared no chunks."""
-    size = 0
-    with repository.view() as view:
-        for _, versions in replaced_by_path(view):
-            check()
-            size += sum(one.past.version.content.size for one in versions)
-    return size
+    return EvictionPlan(recent_since, since, keys, evicted, blocking if is_short else ())
 
 
 def _split_protected_versions(
     view: View, check: Callable[[], None]
-) -> tuple[list[bytes], list[bytes]]:
-    """Return the keys of the protected versions, and of the other versions (newest first)."""
-    sizes: dict[bytes, int] = {}
+) -> tuple[list[bytes], dict[bytes, int]]:
+    """Return the keys of the protected versions, and the expendable ones.
+
+    The latter map to the time of their replacement, newest first.
+    """
+    protected: list[bytes] = []
     times: dict[bytes, int] = {}
     for _, versions in replaced_by_path(view):
         check()
-        times.update((one.key, one.past.until) for one in versions)
-        if (good := _last_good_version(versions)) is not None:
-            sizes[good.key] = good.past.version.content.size
-    largest = sum(sizes.values()) // _OUTLIER_DIVISOR
-    protected = [key for key, size in sizes.items() if size <= largest]
-    for key in protected:
-        del times[key]
-    return protected, sorted(times, key=times.__getitem__, reverse=True)
-
-
-def _last_good_version(versions: Sequence[ReplacedVersion]) -> ReplacedVersion | None:
-    """Return the version that a file had before its latest series of changes."""
-    good, previous_ms = None, 0
-    for one in sorted(versions, key=lambda one: one.past.until):
-        if one.past.version.content.size and not one.is_replaced_by_restore:
-            if good is None or one.past.until - previous_ms >= SERIES_GAP_MS:
-                good = one
-            previous_ms = one.past.until
-    return good
+        protected += (one.key for one in versions if not one.is_expendable)
+        times.update((one.key, one.past.until) for one in versions if one.is_expendable)
+    return protected, dict(sorted(times.items(), key=itemgetter(1), reverse=True))
 
 
 def _mark_and_measure_versions(
@@ -254,11 +218,11 @@ def record_eviction(repository: Repository, plan: EvictionPlan, now_ms: int) -> 
         report = _EvictionReport(
             recent.evicted + len(sizes), recent.evicted_bytes + sum(sizes), now_ms
         )
-    files, size = len(plan.blocking), sum(one.size for one in plan.blocking)
-    if files:
-        _log.warning("the disk is full; last good versions are kept", files=files, bytes=size)
+    count, size = len(plan.blocking), sum(one.size for one in plan.blocking)
+    if count:
+        _log.warning("the disk is full; protected versions are kept", versions=count, bytes=size)
     report = replace(
-        report, blocking=files, blocking_bytes=size, blocking_at=now_ms if files else 0
+        report, blocking=count, blocking_bytes=size, blocking_at=now_ms if count else 0
     )
     if report != before:
         _REPORT.write(repository, report)
@@ -273,8 +237,9 @@ def describe_blocked_uploads(repository: Repository, now_ms: int) -> str | None:
     if not report.blocking or now_ms - report.blocking_at >= _REPORT_MS:
         return None
     return (
-        "The disk is too full for some uploads. It keeps the last good version of "
-        f"{format_count(report.blocking, 'file')} ({format_size(report.blocking_bytes)}). If "
+        "The disk is too full for some uploads. It keeps "
+        f"{format_count(report.blocking, 'protected old version')} "
+        f"({format_size(report.blocking_bytes)}), such as the last good version of each file. If "
         "files were damaged, restore them first: aeorsync history FOLDER. If they are "
         "rewritten on purpose, as backups are, discard their old versions: aeorsync "
         'policies set FOLDER --keep-versions 0. For other options, see "The disk is '

@@ -48,7 +48,7 @@ class GarbageMarker:
         *,
         deleted_since: int = 0,
         replaced_since: int = 0,
-        protected: Container[bytes] = (),
+        evicted: Container[bytes] = (),
         placement: ContentPlacement = FULL_PLACEMENT,
         droppable: DroppableFiles = NO_DROPPABLE_FILES,
         is_precise: bool = False,
@@ -57,13 +57,14 @@ class GarbageMarker:
 
         The chunks of files deleted before ``deleted_since`` (milliseconds since the Unix epoch)
         are not marked. The chunks of versions replaced before ``replaced_since`` are not marked
-        either, unless their keys are in ``protected``. ``check`` is called regularly and may raise
-        an exception to stop the marking. For ``is_precise``, see `BloomFilter`.
+        either, if their keys are in ``evicted`` or only a snapshot lists them. ``check`` is called
+        regularly and may raise an exception to stop the marking. For ``is_precise``, see
+        `BloomFilter`.
         """
         self._check = check
         self._deleted_since = deleted_since
         self._replaced_since = max(deleted_since, replaced_since)
-        self._protected = protected
+        self._evicted = evicted
         self._placement = placement if placement.is_limited else None
         self._files = droppable
         self._store = store
@@ -134,11 +135,12 @@ class GarbageMarker:
                 waiting += map(child_id, node.values)
             else:
                 for key, data in node.pairs():
-                    self._add_entry(key, data)
+                    self._add_entry(key, data, is_in_snapshot=snapshot_name is not None)
 
-    def _add_entry(self, key: bytes, data: bytes) -> None:
+    def _add_entry(self, key: bytes, data: bytes, *, is_in_snapshot: bool) -> None:
         is_elsewhere = self._placement is not None and not self._placement.is_placed_here(key)
-        is_evictable = key.startswith(REPLACED) and key not in self._protected
+        # The tree of a snapshot lists replaced versions, too, but needs none of their bytes.
+        is_evictable = key.startswith(REPLACED) if is_in_snapshot else key in self._evicted
         since = self._replaced_since if is_evictable else self._deleted_since
         for version in decode_entry(data).versions:
             self.versions += 1
