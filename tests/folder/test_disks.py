@@ -1,5 +1,6 @@
 """Synced folders on USB sticks, network mounts and file systems with unusual behavior."""
 
+import asyncio
 import fcntl
 import mmap
 import os
@@ -16,6 +17,7 @@ from aeorsync.device.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.device.folder.model.events import ProblemReason
 from aeorsync.device.folder.model.local import is_recent_timestamp
 from aeorsync.device.folder.pair import ScanScope
+from aeorsync.device.folder.upload.large_files import LargeUpload
 from aeorsync.system.linux import mounts
 from tests.folder.scenarios import Person, PersonFactory, create_and_sync, paths_and_reasons, sync
 from tests.support.disks.fuse_disk import mount_quirky_disk
@@ -202,6 +204,27 @@ def test_a_second_save_within_a_second_is_uploaded_despite_disk_clock_skew(
         os.utime(vault, ns=(before.st_atime_ns, before.st_mtime_ns))
         sync(there, home)
         assert home.read("vault") == f"later {number}"
+
+
+@pytest.mark.parametrize("habit", ["late=0"])
+def test_a_large_file_that_was_read_within_a_tick_of_its_date_is_read_again(
+    home: Person, there: Person, big: bytes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file, finish = there.path / "big", LargeUpload.finish
+
+    async def save_again(upload: LargeUpload) -> None:
+        await finish(upload)
+        monkeypatch.setattr(LargeUpload, "finish", finish)
+        before = file.stat()
+        there.write("big", big[::-1])
+        os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
+        await asyncio.sleep(4.2)  # a slow line: the commit follows when the date is old
+
+    monkeypatch.setattr(LargeUpload, "finish", save_again)
+    there.write("big", big)
+    os.utime(file, (time.time(), time.time() + 1))  # so that a slow start does not matter
+    sync(there, there, home)
+    assert (home.path / "big").read_bytes() == big[::-1]
 
 
 @pytest.mark.parametrize("name", ["Ü/é.txt", "Ü/e\N{COMBINING ACUTE ACCENT}.txt"])

@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.local import Fingerprint
 from aeorsync.wire.limits import KIB, MIB
 from tests.mount.places import Place, error_of, files_in, names_in, place_on, read_or_none
 from tests.support.nodes.idle import await_idle
@@ -259,6 +261,25 @@ def test_eviction_spares_an_unsent_edit_of_a_file_that_the_server_has(place):
             file.write(b"edit")
     wait_until(lambda: not place.is_local("newer"))  # older files are considered first
     assert edited.read_bytes() == LARGE + b"edit"
+
+
+@plain_only
+def test_eviction_keeps_content_that_changed_without_its_times_as_a_conflict(place):
+    top = place.start({}, "--cache-size", "1M")
+    backing, changed = place.mount.state.backing / "file", LARGE[::-1]
+    (top / "file").touch()
+    with (top / "file").open("rb"):  # an open file is not evicted
+        (top / "file").write_bytes(LARGE)
+        await_idle(place.mount)
+        before = backing.stat()
+        backing.write_bytes(changed)
+        os.utime(backing, ns=(before.st_atime_ns, before.st_mtime_ns))
+        with Ledger(place.mount.state.record.ledger) as ledger:  # as if the ctime had stayed
+            ledger.update_fingerprint("file", Fingerprint.from_stat(backing.stat()), is_racy=False)
+    wait_until(lambda: len(names_in(top)) == 2)
+    await_idle(place.mount)
+    assert place.read("file") == LARGE
+    assert set(files_in(top).values()) == {LARGE, changed}
 
 
 @plain_only

@@ -327,10 +327,8 @@ class _ConflictCopyUpdater:
     def _require_unedited(
         self, folder: Directory, path: str, copy: ConflictCopy, fingerprint: Fingerprint
     ) -> None:
-        """Raise `StaleError` if a copy was edited. Read it if timestamps are unreliable."""
+        """Raise `StaleError` if a copy was edited, even without a change of its times."""
         if fingerprint == copy.fingerprint:
-            if self._context.root.has_reliable_timestamps:
-                return
             if read_hash_or_target(folder, local.name(path), fingerprint.kind) == copy.content:
                 return
             # Reset the ctime, so that the next scan sees a change and reads the file.

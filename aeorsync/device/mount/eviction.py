@@ -1,7 +1,8 @@
 """Keeps the cached blocks and the unpinned local files within the cache size and the disk.
 
-The least recently used go first. A file is evicted only if the server has its exact content and no
-program has it open. Eviction runs between passes, and only after one has reached the server.
+The least recently used go first. A file is evicted only if a read shows that the server has its
+exact content, and no program has it open. Eviction runs between passes, and only after one has
+reached the server.
 """
 
 import asyncio
@@ -10,12 +11,14 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
+from aeorsync.device.folder.disk.file_content import hash_file
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.model import local
-from aeorsync.device.folder.model.local import Fingerprint
+from aeorsync.device.folder.model.local import Fingerprint, SyncedState
 from aeorsync.device.folder.on_demand.state import (
     LocalRules,
     MountBridge,
+    request_downloads,
     to_online_state,
     to_remote_state,
 )
@@ -28,6 +31,7 @@ from aeorsync.runtime.concurrency.task_group import loop_time
 from aeorsync.runtime.log import get_logger
 from aeorsync.system import files
 from aeorsync.system.interface.changes import FileChange
+from aeorsync.system.interface.files import FileDescriptor
 
 _MIN_INTERVAL_S: Final = 1.0
 _INTERVAL_TO_WORK_RATIO: Final = 20
@@ -120,9 +124,7 @@ class Evictor:
                     return
                 space.make_room_for_ledger(is_deletion=False)
                 with suppress(PermissionError):  # a read-only directory must not block the rest
-                    async with self._overlay.changing():
-                        is_evicted = self._evict_file(path)
-                    if is_evicted:
+                    if await self._evict_file(path):
                         excess -= size
                         space.record_evicted(path, size)
                 await asyncio.sleep(0)
@@ -145,8 +147,40 @@ class Evictor:
         finally:
             shortening.cancel()
 
-    def _evict_file(self, path: str) -> bool:
+    async def _evict_file(self, path: str) -> bool:
         """Make a file online-only if nothing can be lost, and return whether it did."""
+        ledger = self._overlay.ledger
+        ledger.detect_external_writes()
+        synced = self._state_if_evictable(path)
+        content = synced and await blocking.run(self._hash, path)
+        if synced is None or content is None:
+            return False
+        async with self._overlay.changing():
+            if self._state_if_evictable(path) != synced:
+                return False
+            if content != synced.content:  # the next pass keeps both versions
+                ledger.mark_altered(path, synced.fingerprint)
+                request_downloads(ledger, {path: synced})
+                self._on_demand.report_changes([(FileChange.CHANGED, path)])
+                return False
+            ledger.record_synced([(path, to_online_state(to_remote_state(synced)))])
+            ledger.online.remove_unlinked([path])
+            with self._overlay.parent_directory(path) as folder:
+                files.remove(local.name(path), folder)
+        return True
+
+    def _hash(self, path: str) -> bytes | None:
+        """Return the hash of a local file, or None if it cannot be read. Blocking."""
+        with (
+            suppress(OSError),
+            self._overlay.parent_directory(path) as folder,
+            FileDescriptor(files.open_to_read(local.name(path), folder)) as handle,
+        ):
+            return hash_file(handle)
+        return None
+
+    def _state_if_evictable(self, path: str) -> SyncedState | None:
+        """Return the synced state of a file that seems unchanged, and that nothing needs."""
         ledger, entry = self._overlay.ledger, self._overlay.find(path)
         synced, journal = ledger.synced_state(path), ledger.journal
         if (
@@ -162,15 +196,11 @@ class Evictor:
             or journal.server_in_doubt
             or LocalRules(ledger).must_be_local(path)
         ):
-            return False
+            return None
         if synced.is_racy:  # a scan has to confirm the content first
             self._on_demand.report_changes([(FileChange.CHANGED, path)])
-            return False
-        ledger.record_synced([(path, to_online_state(to_remote_state(synced)))])
-        ledger.online.remove_unlinked([path])
-        with self._overlay.parent_directory(path) as folder:
-            files.remove(local.name(path), folder)
-        return True
+            return None
+        return synced
 
 
 def _unpinned_files(ledger: Ledger, opened_ns: Mapping[str, int]) -> list[tuple[int, str, int]]:

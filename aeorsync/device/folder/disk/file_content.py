@@ -211,6 +211,16 @@ def read_hash_or_target(folder: Directory, name: str, kind: Kind) -> bytes:
         return hash_file(handle)
 
 
+def hash_unchanged_file(folder: Directory, name: str, fingerprint: Fingerprint) -> bytes:
+    """Return the hash of a file. Raise `StaleError` if it has another fingerprint."""
+    if folder.fingerprint(name) != fingerprint:
+        raise StaleError(_CHANGED_MESSAGE)
+    with folder.open(name) as handle:
+        found = hash_file(handle, fingerprint.size)
+        require_unchanged(handle, fingerprint)
+    return found
+
+
 def hash_file(handle: int, max_bytes: int | None = None) -> bytes:
     """Return the hash of an open file, or of its first ``max_bytes`` bytes."""
     whole = hasher()

@@ -17,7 +17,7 @@ conditions. Linux file systems meet both, and other disks are probed with a temp
 
     every change sets a     No program can set the ctime. FAT, exFAT and sshfs report the mtime
     new ctime               instead, so an edit that restores the old mtime leaves no trace. On
-                            those disks a file is read before it is replaced or deleted.
+                            those disks a file is read whenever a watcher reports it.
     the clock is known      A file that just changed may change again with the same timestamp
                             (`local.is_recent_timestamp`). A file server uses its own clock,
                             which may be behind or ahead of the local one (`DiskClock`).

@@ -20,6 +20,7 @@ from typing import Final
 
 from aeorsync.device.folder.disk import temp_names
 from aeorsync.device.folder.disk.directory import Directory
+from aeorsync.device.folder.disk.file_content import read_hash_or_target
 from aeorsync.device.folder.disk.root import ParentGoneError, SafeRoot
 from aeorsync.device.folder.disk.temp_names import TempName
 from aeorsync.device.folder.ledger.ledger import Ledger
@@ -94,7 +95,7 @@ def _delete_or_restore(
         return None
     was = _find_former_name(folder, ledger, name, temp, seen)
     wanted = was or _FALLBACK_NAME
-    if was is not None and temp.role != "c" and _is_redundant(folder, ledger, wanted, seen):
+    if was is not None and temp.role != "c" and _is_redundant(folder, ledger, name, wanted, seen):
         files.remove(name, folder.handle)
         return None
     restored_name = folder.restore_name(name, wanted)
@@ -117,12 +118,18 @@ def _find_former_name(
     return next((str(row[0]) for row in found), None)
 
 
-def _is_redundant(folder: Directory, ledger: Ledger, wanted: str, seen: Fingerprint) -> bool:
+def _is_redundant(
+    folder: Directory, ledger: Ledger, name: str, wanted: str, seen: Fingerprint
+) -> bool:
     """Whether a displaced file is a hard link of its old name, or equals the synced state."""
     current = folder.fingerprint(wanted)
     if current is None:
         return False
+    if current.inode == seen.inode:
+        return True
     synced = ledger.synced_state(local.join(folder.path, wanted))
-    return current.inode == seen.inode or (
-        synced is not None and synced.fingerprint.equals_ignoring_ctime(seen)
-    )
+    if synced is None or not synced.fingerprint.equals_ignoring_ctime(seen):
+        return False
+    with suppress(OSError):
+        return read_hash_or_target(folder, name, seen.kind) == synced.content
+    return False

@@ -292,17 +292,13 @@ class SpaceFreer:
             return error.message
 
     def _compare(self, folder: Directory, name: str, state: RemoteState) -> str:
-        """Return how a file differs from the server's. Only a changed file is read."""
+        """Return how a file differs from the server's."""
         found = folder.fingerprint(name)
         if found is None or found.kind != state.kind:
             return _DIFFERS
         if found.is_file and found.size != state.size:
             return _DIFFERS
-        synced = self._ledger.synced_state(local.join(folder.path, name))
-        if synced is not None and synced.fingerprint == found and not synced.is_racy:
-            content = synced.content
-        else:
-            content = file_content.read_hash_or_target(folder, name, found.kind)
+        content = file_content.read_hash_or_target(folder, name, found.kind)
         return "" if content == state.content else _DIFFERS
 
     def _remove_if_equal(self, folder: Directory, name: str, state: RemoteState) -> str:

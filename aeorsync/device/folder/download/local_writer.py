@@ -1,8 +1,11 @@
 """Applies remote changes to the local file system. Blocking.
 
 An entry is only changed if it has the expected fingerprint. Otherwise it is left for the next
-pass. Directory entries are made durable before anything is recorded. Otherwise a power failure
-could leave a file in the ledger but not on the disk, which would look like a deletion. Files are
+pass. A file is also read before it is replaced or deleted, because a write through a memory
+mapping may leave its fingerprint as it is.
+
+Directory entries are made durable before anything is recorded. Otherwise a power failure could
+leave a file in the ledger but not on the disk, which would look like a deletion. Files are
 installed in four steps:
 
     1  write the data under temporary names
@@ -24,7 +27,6 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.versions import Kind
 from aeorsync.device.folder.chunks import (
     ChunkCheckNeededError,
     ChunkLocations,
@@ -279,6 +281,11 @@ class LocalWriter:
             folder = folders.open_parent(download.path)
             if download.fingerprint is None or download.local_content is None:
                 raise StaleError("it no longer exists")
+            if download.synced and download.synced.fingerprint == download.fingerprint:
+                # No scan has read it, and with new times any damage would look like an edit.
+                self._require_unchanged_content(
+                    folder, download.path, download.fingerprint, download.local_content
+                )
             return {
                 download.path: self._update_file_metadata(
                     folder,
@@ -305,8 +312,10 @@ class LocalWriter:
                 folders.open_parent(download.path),
             )
             remote_state, name = download.remote, local.name(download.path)
-            content = Content(remote_state.content, source.fingerprint.size, b"")
-            self._require_unchanged_content(old, source.path, source.fingerprint, content)
+            if not self._context.root.has_reliable_timestamps:  # an edit stays at its path
+                self._require_unchanged_content(
+                    old, source.path, source.fingerprint, source.content
+                )
             old.move(local.name(source.path), new, name, source.fingerprint)
             fingerprint = new.fingerprint(name)
             if fingerprint is None:
@@ -350,10 +359,7 @@ class LocalWriter:
                     self._context.report_problem(step.path, ProblemReason.NOT_EMPTY, text)
                     return {}
             elif folder.fingerprint(name) is not None:
-                synced = self._context.ledger.synced_state(step.path)
-                self._require_unchanged_content(
-                    folder, step.path, step.fingerprint, synced.file_content if synced else None
-                )
+                self._require_unchanged_content(folder, step.path, step.fingerprint, step.content)
                 folder.remove(name, step.fingerprint)
             return {step.path: None}
 
@@ -364,9 +370,10 @@ class LocalWriter:
     ) -> SyncedState:
         """Rename a complete file into place. The caller syncs the directory."""
         with self.unless_removed(download.path):
-            expected = self._prepare_target(folder, download)
+            # First, because on some systems the client's own read counts as a program's.
             if not self._context.prepare_replacement(download, local.join(folder.path, file.name)):
                 raise StaleError("a program is reading it")
+            expected = self._prepare_target(folder, download)
             fingerprint = folder.install_staged(file, local.name(download.path), expected)
         synced = self._installed_state(fingerprint, download, chunks)
         # A write makes both times equal, so it will show. Reading the file again would hide from
@@ -472,15 +479,11 @@ class LocalWriter:
     def _require_unchanged_content(
         self, folder: Directory, path: str, fingerprint: Fingerprint, content: Content | None
     ) -> None:
-        """Verify a file's content before it is removed, if timestamps are unreliable."""
-        if (
-            not fingerprint.is_file
-            or content is None
-            or self._context.root.has_reliable_timestamps
-        ):
+        """Read a file, and raise `StaleError` unless it has the expected content."""
+        if not fingerprint.is_file or content is None:
             return
-        if file_content.read_hash_or_target(folder, local.name(path), Kind.FILE) != content.hash:
-            self._context.ledger.mark_racy([path])
+        if file_content.hash_unchanged_file(folder, local.name(path), fingerprint) != content.hash:
+            self._context.ledger.mark_altered(path, fingerprint)
             raise EntryChangedError(
                 f"{local.printable(path)} was edited during the sync; it is kept"
             )

@@ -141,6 +141,15 @@ class Ledger(LedgerFile):
             self.write(text, keys)
             self._clear_digests(folder for folder, _ in keys)
 
+    def mark_altered(self, path: str, fingerprint: Fingerprint) -> None:
+        """Make the next scan read a file that has other content than its fingerprint suggests."""
+        with self.transaction():
+            synced = self.synced_state(path)
+            # Otherwise the scan reads it anyway, and its times explain the change.
+            if synced is not None and synced.fingerprint == fingerprint and not synced.is_racy:
+                altered = fingerprint._replace(ctime_ns=local.ALTERED)
+                self.update_fingerprint(path, altered, is_racy=False)
+
     def forget(self, paths: Iterable[str]) -> None:
         """Drop the synced state of the given paths, but not of their contents."""
         with self.transaction():

@@ -35,6 +35,8 @@ TIMESTAMP_RESOLUTION_NS: Final = 20_000_000
 """The coarsest timestamp resolution of file systems that do not count whole seconds."""
 ONLINE_INODE: Final = -1
 """The inode in the fingerprint of a file that a mount keeps only on the server."""
+ALTERED: Final = -2
+"""The ctime in the synced state of a file that has other content, but the same fingerprint."""
 _COARSE_RESOLUTION_NS: Final = 2_100_000_000
 _DAY_NS: Final = DAY_S * NS_PER_S
 _MAX_INT64: Final = (1 << 63) - 1
@@ -105,6 +107,11 @@ class Fingerprint(NamedTuple):
         moved on since. Only the ctime counts, since programs may set the mtime to anything.
         """
         return is_recent_timestamp(self.ctime_ns, now_ns)
+
+    @property
+    def has_coarse_times(self) -> bool:
+        """Whether the disk seems to count whole seconds."""
+        return self.ctime_ns % NS_PER_S == 0
 
     @property
     def is_file(self) -> bool:
@@ -318,6 +325,15 @@ class LocalChange(msgspec.Struct, frozen=True):
             # The disk may store times with less precision than the synced state.
             return self.synced.mtime_ns
         return self.fingerprint.mtime_ns
+
+    @property
+    def may_be_damage(self) -> bool:
+        """Whether the content has changed although nothing shows that a program wrote it."""
+        synced, now = self.synced, self.fingerprint
+        if synced is None or now is None or synced.fingerprint.ctime_ns != ALTERED:
+            return False
+        is_same = self.content is not None and self.content.hash == synced.content
+        return now.equals_ignoring_ctime(synced.fingerprint) and not is_same
 
     @property
     def is_untracked(self) -> bool:

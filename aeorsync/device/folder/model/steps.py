@@ -85,8 +85,8 @@ class Upload(msgspec.Struct, frozen=True, gc=False):
         fails_on_conflict: Whether the server rejects the commit, instead of keeping both versions,
             if it has a version that the change is not based on.
         media_type: Media type of a file, or None to let the server guess.
-        visible_version: For a path that was never synced, the remote version that stays visible. A
-            client that has not seen a version must not replace or hide it.
+        visible_version: The remote version that stays visible. Neither a file that was never
+            synced nor one that may be damaged must replace or hide it.
         has_new_mode: Whether the read permissions of a file were changed.
         permissions: The synced permissions after the upload. See `with_mode`.
         edited_from: The content hash of the edited version, if its ETag was voided.
@@ -162,10 +162,15 @@ class Upload(msgspec.Struct, frozen=True, gc=False):
 
 
 class DeleteLocal(msgspec.Struct, frozen=True):
-    """Delete an entry in the folder."""
+    """Delete an entry in the folder.
+
+    Attributes:
+        content: The content that a file must have. None for system files, which nobody needs.
+    """
 
     path: str
     fingerprint: Fingerprint
+    content: Content | None = None
 
 
 class DeleteRemote(NamedTuple):

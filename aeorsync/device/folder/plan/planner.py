@@ -29,6 +29,7 @@ from aeorsync.device.folder.model.events import Problem, ProblemReason
 from aeorsync.device.folder.model.local import (
     UNKNOWN_FINGERPRINT,
     ConflictCopy,
+    Content,
     Fingerprint,
     LocalChange,
     SyncedState,
@@ -299,7 +300,8 @@ class Planner:
             case Action.UPLOAD:
                 plan.uploads.append(states.upload_step(path, decision))
             case Action.DELETE_LOCAL:
-                plan.local_deletes.append(DeleteLocal(path, states.required_fingerprint))
+                step = DeleteLocal(path, states.required_fingerprint, states.local_content)
+                plan.local_deletes.append(step)
             case Action.DELETE_REMOTE:
                 plan.remote_deletes.append(states.remote_delete_step(path, decision))
             case Action.KEEP:
@@ -363,6 +365,12 @@ class _PathStates(msgspec.Struct, frozen=True):
         assert fingerprint is not None, "the plan reads a local entry that does not exist"  # noqa: S101
         return fingerprint
 
+    @property
+    def local_content(self) -> Content | None:
+        if self.change is not None:
+            return self.change.content
+        return None if self.synced is None else self.synced.file_content
+
     def new_synced_state(self) -> SyncedState | None:
         """Return the new synced state of a path that is equal on both sides.
 
@@ -382,14 +390,7 @@ class _PathStates(msgspec.Struct, frozen=True):
     def download_step(self, path: str) -> Download:
         reported = self.reported
         assert reported is not None, "the plan downloads a remote entry that does not exist"  # noqa: S101
-        local_content = (
-            self.change.content
-            if self.change
-            else self.synced.file_content
-            if self.synced
-            else None
-        )
-        return Download(path, reported, self.fingerprint, self.synced, local_content)
+        return Download(path, reported, self.fingerprint, self.synced, self.local_content)
 
     def upload_step(self, path: str, decision: Decision) -> Upload:
         change, base = self.change, self._base_etag(decision.base)
@@ -403,6 +404,9 @@ class _PathStates(msgspec.Struct, frozen=True):
         # A move or a new signing key has voided the ETag of the edited version.
         is_voided = was is not None and not (was.version and was.base)
         needs_content_base = was is not None and was.kind is Kind.FILE and is_voided and not base
+        if change is not None and change.may_be_damage:  # so it replaces and hides nothing
+            base, needs_content_base = "", False
+            both, visible_version = reported is not None, reported
         return Upload(
             path,
             self.required_fingerprint,

@@ -402,11 +402,13 @@ class LargeUploadTracker:
     Attributes:
         completed: Uploads whose chunks are all on the server, by path.
         unchanged: The synced state of files with a new fingerprint but the same content.
+        racy: The completed files that may have changed since without getting other times.
     """
 
     def __init__(self, context: PassContext, progress: ProgressCounter) -> None:
         self.completed: dict[str, LargeUpload] = {}
         self.unchanged: dict[str, SyncedState | None] = {}
+        self.racy: set[str] = set()
         self._context = context
         self._progress = progress
 
@@ -426,12 +428,16 @@ class LargeUploadTracker:
         self._context.stats.add_transfer(done.context.stats)
         fingerprint, content, was = done.step.fingerprint, done.step.content, step.synced
         is_same = was and content and content.hash == was.content and not step.has_new_mode
+        # The pass that commits the file begins long after the one that began to read it.
+        is_racy = fingerprint.has_coarse_times and fingerprint.is_racy(done.context.began_ns)
         # If the planner knew the content, it had another reason, such as a server that lost it.
         if was and is_same and step.is_unread and has_synced_metadata(was, fingerprint):
             # Only the fingerprint changed, as after the disk was remounted.
-            self.unchanged[step.path] = replace(was, fingerprint=fingerprint)
+            self.unchanged[step.path] = replace(was, fingerprint=fingerprint, is_racy=is_racy)
             return None
         self.completed[step.path] = done
+        if is_racy:
+            self.racy.add(step.path)
         if fingerprint != step.fingerprint:
             # It has changed since: this pass commits what was sent, the next one the new content.
             self._context.retry_later(step.path)

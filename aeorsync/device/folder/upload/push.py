@@ -488,8 +488,11 @@ class _Push:
         since: str | None,
     ) -> None:
         # `PassContext.mark_if_racy` still marks as racy what was saved just before the pass.
+        is_racy = not self._large.racy.isdisjoint(paths_of(batch.uploads))
         async with self._reader.short_calls_lock:
-            await blocking.run(self._context.record_commit, op, rows, reply, since, is_racy=False)
+            await blocking.run(
+                self._context.record_commit, op, rows, reply, since, is_racy=is_racy
+            )
             report_committed(self._context, batch)
             self._progress.add(batch.count, batch.size)
 
