@@ -317,6 +317,8 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True):
             may lack. Nodes before 0.3 do not report them.
         may_omit_deleted: After a dry run, whether the time is so long ago that later deletions in
             the folder may no longer be on record. Nodes before 0.4 do not report it.
+        omits_temporary: After a dry run, whether the history of temporary files, such as
+            ``NAME~``, is hidden from the key, so that deleted ones are not restored or listed.
     """
 
     changed: int
@@ -336,6 +338,7 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True):
     blocked: list[str] = []
     disconnected_peers: list[str] = []
     may_omit_deleted: bool = False
+    omits_temporary: bool = False
 
     @property
     def is_complete(self) -> bool:

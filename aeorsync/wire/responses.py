@@ -47,6 +47,8 @@ class UndeleteResult(msgspec.Struct, frozen=True, kw_only=True):
         missing: The paths whose contents are not on any reachable node.
         taken: The paths that were not restored because a newer entry is in their place.
         private: The existing private folders, in which nothing was restored.
+        omits_temporary: Whether the history of temporary files, such as ``NAME~``, is hidden from
+            the key, so that deleted ones in the folder are neither restored nor listed.
     """
 
     path: str
@@ -55,6 +57,7 @@ class UndeleteResult(msgspec.Struct, frozen=True, kw_only=True):
     missing: list[str] = []
     taken: list[str] = []
     private: list[str] = []
+    omits_temporary: bool = False
 
 
 class Difference(msgspec.Struct, frozen=True, kw_only=True):

@@ -30,6 +30,10 @@ _CHANGE_LABELS: Final = {"older": "reverted", "back": "recovered", "gone": "dele
 _MAX_CHANGES_SHOWN: Final = 10
 NO_VERSION_REASON: Final = "no version from then is kept, or no reachable node has its content"
 NOT_PERMITTED_REASON: Final = "this key may not write there; ask someone who may to restore them"
+_TEMPORARY_FILES_TEXT: Final = (
+    "this key cannot restore deleted temporary files, such as NAME~ or NAME.bak. If there were "
+    "any, ask the folder's owner to restore them"
+)
 _ONLY_COPY_ADVICE: Final = (
     "This disk has other versions of some of them, which the next sync may replace.",
     "If these are the good ones, copy them to a place outside the folder now.",
@@ -58,6 +62,7 @@ class RestoreFailures:
         private: Private folders that were skipped.
         advice: Steps that the user can take.
         not_compared: What the result does not cover.
+        omits_temporary: Whether the result does not cover deleted temporary files either.
         is_inconclusive: Whether nothing needs restoring in what was compared, while the change
             that the user wants to undo may be in the rest. The restore then fails.
     """
@@ -67,6 +72,7 @@ class RestoreFailures:
     private: Sequence[str] = ()
     advice: list[str] = field(default_factory=list)
     not_compared: list[str] = field(default_factory=list)
+    omits_temporary: bool = False
     is_inconclusive: bool = False
 
     def __bool__(self) -> bool:
@@ -101,7 +107,7 @@ class RestoreFailures:
         if self.private:
             yield Text("  Restore each private folder by its own path.")
         yield from map(printable_text, self.advice)
-        for line in self.not_compared:
+        for line in self._warnings():
             yield Text(f"warning: {escape_unprintable(line)}", "yellow")
 
     def as_json(self) -> dict[str, object]:
@@ -112,7 +118,10 @@ class RestoreFailures:
             for path, reason in sorted(reasons.items())
         ]
         is_complete = not (self or self.is_inconclusive)
-        return {"complete": is_complete, "not_restored": rows, "not_compared": self.not_compared}
+        return {"complete": is_complete, "not_restored": rows, "not_compared": self._warnings()}
+
+    def _warnings(self) -> list[str]:
+        return self.not_compared + ([_TEMPORARY_FILES_TEXT] if self.omits_temporary else [])
 
     def raise_if_any(self, where: ServerPath) -> None:
         """Raise `CommandError` if anything was not restored; it has been listed."""

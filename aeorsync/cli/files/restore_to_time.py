@@ -159,7 +159,12 @@ def _collect_failures(plan: RestoreResult) -> RestoreFailures:
             "the trash does not go back that far, so files that were deleted since then may stay "
             "missing. Look for them in a snapshot or a backup"
         )
-    return RestoreFailures(reasons, private=plan.private, not_compared=not_compared)
+    return RestoreFailures(
+        reasons,
+        private=plan.private,
+        not_compared=not_compared,
+        omits_temporary=plan.omits_temporary,
+    )
 
 
 def _with_local_changes(

@@ -8,9 +8,10 @@ a directory that still has entries       prints the command for what was deleted
 local, and files are missing on disk     also downloads them again
 """
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
 from rich.text import Text
@@ -31,21 +32,30 @@ from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private_client, run_on_paths
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.client.base import BaseClient
-from aeorsync.client.model import TrashEntry, UndeleteResult
+from aeorsync.client.model import DIRECTORY, TrashEntry, UndeleteResult
 from aeorsync.client.trash_selection import deleted_together
 from aeorsync.config.values import CommandError
 from aeorsync.core.deletion_series import MAX_GAP_MS
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.core.plurals import format_count
-from aeorsync.errors import AeorError, ConflictError, DeniedError, NotFoundError, ReadOnlyError
+from aeorsync.errors import (
+    AeorError,
+    ConflictError,
+    DeniedError,
+    LongOfflineError,
+    NotFoundError,
+    ReadOnlyError,
+)
 from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.wire.trash import TrashRequest
 
 _HINT_MAX_GAP_MS: Final = 5_000
 """Replaces `MAX_GAP_MS` for a recommended command, which may undo everything that came later."""
 _MAX_COMMANDS: Final = 5
 NO_CONTENT_REASON: Final = "no reachable node has the content"
 PATH_TAKEN_REASON: Final = "something newer is in its place"
+type _FindDeleted = Callable[[BaseClient, str], Awaitable[list[TrashEntry]]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +83,9 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         reasons = dict.fromkeys(done.missing, NO_CONTENT_REASON) | dict.fromkeys(
             done.taken, PATH_TAKEN_REASON
         )
-        failures = RestoreFailures(reasons, private=done.private)
+        failures = RestoreFailures(
+            reasons, private=done.private, omits_temporary=done.omits_temporary
+        )
         target.download_missing(failures)
     hint = (
         []
@@ -102,16 +114,24 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
 
 def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
     """List the deletions on the server that `undelete` would undo, the latest first."""
-    path = where.path
+    path, failures = where.path, RestoreFailures()
+
+    async def find_restorable(client: BaseClient, find: _FindDeleted) -> list[TrashEntry]:
+        found = await find(client, path)
+        await _check_contents(client, found, failures)
+        return [one for one in found if one.path not in failures.on_server]
+
     deleted = run_on_paths(
         [replace(where, is_folder=False)],
-        lambda client: _find_deleted_with_path(client, path),
+        partial(find_restorable, find=_find_deleted_with_path),
         PrivateCheck.WRITE,
-    ) or run_on_paths(
-        [where], lambda client: _find_emptying_deletions(client, path), PrivateCheck.MARKER
     )
+    if not (deleted or failures):
+        find = partial(find_restorable, find=_find_emptying_deletions)
+        deleted = run_on_paths([where], find, PrivateCheck.MARKER)
     if as_json:
-        print_json({"path": path, "dry_run": True, "paths": [one.path for one in deleted]})
+        paths = [one.path for one in deleted]
+        print_json({"path": path, "dry_run": True, "paths": paths, **failures.as_json()})
         return
     if deleted:
         rows = [(format_moment(one.deleted_at), escape_unprintable(one.path)) for one in deleted]
@@ -121,8 +141,34 @@ def preview_undelete(where: ServerPath, *, as_json: bool) -> None:
         print_lines(*aligned_lines(("DELETED", "PATH"), rows))
     else:
         print_text(f"A restore of {display_path(where)} brings back nothing on the server.")
+    print_lines(*failures.lines("cannot be restored"))
     if where.local is not None:
         print_text("It also downloads files that are missing on this disk.")
+
+
+async def _check_contents(
+    client: BaseClient, deleted: Sequence[TrashEntry], failures: RestoreFailures
+) -> None:
+    """Record the deleted files whose content is gone, and those that the node cannot check."""
+    private = as_private_client(client)
+    server = client if private is None else private.store.server
+    # A file that was only moved still has its content at the new path.
+    unchecked = {one.path for one in deleted if one.entry_type != DIRECTORY and not one.moved_to}
+    if not unchecked:
+        return
+    with suppress(LongOfflineError):
+        known = (await server.deleted_versions(TrashRequest(sorted(unchecked)))).items
+        latest = {one.kept_at: one.versions[0].version for one in known if one.versions}
+        restorable = set((await server.deleted_versions(TrashRequest(versions=latest))).restorable)
+        for one in known:
+            unchecked.discard(one.path)
+            if one.kept_at not in restorable:
+                failures.on_server[one.path] = NO_CONTENT_REASON
+    if unchecked:
+        files = format_count(len(unchecked), "file")
+        failures.not_compared.append(
+            f"it is not known whether the content of {files} is still kept"
+        )
 
 
 async def _find_deleted_with_path(client: BaseClient, path: str) -> list[TrashEntry]:
@@ -199,6 +245,7 @@ async def _undelete_emptied_directory(
     if not deleted:
         return _PathStillExists(error)
     paths, missing, taken, changed = list[str](), list[str](), list[str](), 0
+    omits_temporary = False
     for one in outermost_paths(deleted):
         try:
             result = await client.undelete(one, recursive=True)
@@ -211,7 +258,15 @@ async def _undelete_emptied_directory(
         paths += result.paths or [one]
         missing += result.missing
         taken += result.taken
-    return UndeleteResult(path=path, changed=changed, paths=paths, missing=missing, taken=taken)
+        omits_temporary |= result.omits_temporary
+    return UndeleteResult(
+        path=path,
+        changed=changed,
+        paths=paths,
+        missing=missing,
+        taken=taken,
+        omits_temporary=omits_temporary,
+    )
 
 
 def _latest_deletions(trash: Sequence[TrashEntry], pause_ms: int) -> list[TrashEntry]:

@@ -11,11 +11,20 @@ from aeorsync import Client
 from aeorsync.client.base import BaseClient
 from aeorsync.config.settings import Exit
 from tests.support.commands.in_process import Call
-from tests.support.commands.laptops import checkpoint_time, node
+from tests.support.commands.laptops import checkpoint_time
 from tests.support.nodes.processes import NodeProcess
 from tests.support.private.fast_kdf import quick_stretch
+from tests.support.processes.patches import patched
 
-__all__ = ["node", "quick_stretch"]
+__all__ = ["quick_stretch"]
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
+    """A node whose garbage collection does not spare new chunks."""
+    no_grace = "import aeorsync.node.storage.maintenance.collector as c; c.FULL_DISK_GRACE_MS = -1"
+    with NodeProcess(tmp_path_factory.mktemp("previews") / "data", **patched(no_grace)) as node:
+        yield node
 
 
 @pytest.fixture
@@ -128,3 +137,45 @@ def test_the_preview_of_an_undelete_shows_files_that_were_deleted_just_before(
     done = json.loads(aeorsync("restore", folder, "--json").out)
     assert f"{folder}/earlier" in done["paths"]
     assert sorted(preview["paths"]) == sorted(done["paths"])
+    assert (preview["complete"], preview["not_compared"]) == (True, [])
+
+
+@pytest.mark.parametrize("way", ["deleted", "emptied", "private", "renamed later"])
+def test_the_preview_of_an_undelete_names_the_files_whose_content_is_gone(
+    aeorsync: Call, client: Client, node: NodeProcess, top: str, tmp_path: Path, way: str
+) -> None:
+    if way == "private":
+        client.make_private(top := f"{top}/diary", passphrase="sesame")
+    folder, source = f"{top}/old/sub", tmp_path / "source"
+    for name in ("old", "old/sub"):
+        aeorsync("mkdir", f"{top}/{name}")
+    for name in ("lost", "kept"):
+        source.write_text(f"{top} {name}")
+        aeorsync("put", source, f"{folder}/{name}")
+    aeorsync("rm", f"{folder}/lost")
+    node.collect_garbage(deleted=True)
+    aeorsync("rm", "-r", "--yes", f"{folder}/kept" if way == "emptied" else folder)
+    if way == "renamed later":
+        aeorsync("mv", f"{top}/old", f"{top}/new")
+        folder = f"{top}/new/sub"
+    shown = aeorsync("restore", folder, "--dry-run").out
+    assert f"{folder}/lost" in shown.partition("cannot be restored")[2]
+    preview = json.loads(aeorsync("restore", folder, "--dry-run", "--json").out)
+    done = json.loads(aeorsync("restore", folder, "--json", code=Exit.FAILED).out)
+    for reply in (preview, done):
+        assert paths_of_rows(reply["not_restored"]) == [f"{folder}/lost"]
+        assert f"{folder}/kept" in reply["paths"]
+        assert f"{folder}/lost" not in reply["paths"]
+
+
+@pytest.mark.parametrize("to_a_time", [False, True])
+def test_a_key_with_a_denial_is_told_that_temporary_files_are_not_restored(
+    aeorsync: Call, limited: Client, top: str, *, to_a_time: bool
+) -> None:
+    limited.put(f"{top}/secret~", b"an editor's backup")
+    options = ("--at", checkpoint_time()) if to_a_time else ()
+    limited.delete(top, recursive=True)
+    shown = aeorsync("restore", top, *options).out
+    assert "temporary files" in shown
+    assert "secret" not in shown
+    assert [one.name for one in limited.list(top)] == ["a.txt"]

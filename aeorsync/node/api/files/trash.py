@@ -331,6 +331,7 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
                 missing=missing,
                 taken=taken,
                 private=private,
+                omits_temporary=access.for_folders(path).has_denials,
             )
         )
 

@@ -91,6 +91,8 @@ class MomentReply(msgspec.Struct, frozen=True):
             Changes that only they have are not compared. Absent if there are none.
         may_omit_deleted: True for a dry run on a folder if ``at`` is so long ago that later
             deletions may no longer be on record. Otherwise absent.
+        omits_temporary: True for a dry run on a folder if the history of temporary files is hidden
+            from the key, so that deleted ones are neither restored nor listed. Otherwise absent.
     """
 
     restored: bool
@@ -109,6 +111,7 @@ class MomentReply(msgspec.Struct, frozen=True):
     blocked: list[str] | UnsetType = UNSET
     disconnected_peers: list[str] | UnsetType = UNSET
     may_omit_deleted: bool | UnsetType = UNSET
+    omits_temporary: bool | UnsetType = UNSET
 
 
 def precondition_check(call: Call) -> Callable[[Draft], object]:
@@ -255,6 +258,7 @@ async def restore_subtree_at_time(
                 unversioned=_short_retention_paths(call, path) or UNSET,
                 disconnected_peers=disconnected,
                 may_omit_deleted=(is_folder and is_expired) or UNSET,
+                omits_temporary=(is_folder and access.for_folders(path).has_denials) or UNSET,
             )
 
         return json_response(await call.run_queued(preview))
