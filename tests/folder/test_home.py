@@ -31,6 +31,7 @@ from tests.folder.scenarios import (
     watching_all,
 )
 from tests.support.folders.synced_folders import delete_ledger
+from tests.support.messages import assert_mentions
 from tests.support.nodes.processes import NodeProcess
 from tests.support.timing.loops import until
 
@@ -689,3 +690,50 @@ async def test_what_is_moved_into_a_view_only_share_stays_on_the_server(
             share(ada, "Trip", bo)
             await wait_for_content(ada, stored, "own/x")
         assert client.get(f"/files{bo.remote}/own/x").status_code == 404
+
+
+def test_an_empty_folder_whose_share_has_ended_is_not_in_sync(
+    ada: Person, bo: Person, tmp_path: Path
+) -> None:
+    (ada.path / "Empty").mkdir()
+    ada.sync()
+    share(ada, "Empty", bo)
+    desktop = Person(tmp_path / "desktop", bo.node, f"{ada.remote}/Empty", Options())
+    desktop.token = bo.token
+    assert_settled(desktop)
+    share(ada, "Empty", bo, None)
+    for _ in range(2):
+        [problem] = desktop.sync().failures
+        assert_mentions(problem.message, f"{ada.remote}/Empty", "no longer shared")
+    share(ada, "Empty", bo)
+    assert_settled(desktop)
+    ada.move("Empty", "Renamed")
+    ada.sync()
+    assert desktop.sync().problems == ()
+
+
+def test_an_empty_folder_that_was_deleted_on_the_server_is_no_problem(
+    node: NodeProcess, tmp_path: Path
+) -> None:
+    who = Person(tmp_path / "who", node, f"/{tmp_path.name}", Options())
+    node.post("/files/mkdir", path=who.remote)
+    assert_settled(who)
+    who.root_request("DELETE", f"/files{who.remote}")
+    for _ in range(2):
+        assert_settled(who)
+
+
+def test_a_home_without_a_persons_login_reports_the_deletions_that_it_does_not_send(
+    ada: Person, tmp_path: Path
+) -> None:
+    who = Person(tmp_path / "script", ada.node, f"/{tmp_path.name}", HOME)
+    rules = [{f"{top}/**": "crudlify"} for top in (who.remote, ada.remote)]
+    who.token = ada.node.post("/auth/keys", label="script", rules=rules)["key"]
+    path = f"{SHARED}{ada.remote}/Trip/a"
+    assert path in synced_files(who)
+    who.delete(path)
+    for _ in range(2):
+        [problem] = who.sync().failures
+        assert problem.path == path
+        assert_mentions(problem.message, "stays on the server")
+    assert synced_files(ada) == TRIP

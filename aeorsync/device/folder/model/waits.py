@@ -63,6 +63,7 @@ class WaitReason(NamedTuple):
 WITHHELD: Final = WaitReason(Step.UPLOAD, Until.USER, ProblemReason.WITHHELD)
 PRIVATE_ON_SERVER: Final = WaitReason(Step.UPLOAD, Until.USER, ProblemReason.CLASH)
 OUTSIDE_SHARES: Final = WaitReason(Step.UPLOAD, Until.USER, ProblemReason.REFUSED)
+DELETED_OUTSIDE_SHARES: Final = WaitReason(Step.REMOTE_DELETE, Until.USER, ProblemReason.REFUSED)
 HIDDEN: Final = WaitReason(Step.UPLOAD, Until.SERVER, ProblemReason.REFUSED)
 UNSEEN_SOURCE: Final = WaitReason(
     Step.UPLOAD | Step.REMOTE_DELETE, Until.SERVER, ProblemReason.UNHEARD

@@ -8,7 +8,7 @@ from aeorsync.core.home import SHARED_NAME, Home
 from aeorsync.device.folder.context import PassContext
 from aeorsync.device.folder.model import local, waits
 from aeorsync.device.folder.model.remote import RemoteScope, is_folder
-from aeorsync.device.folder.model.steps import Plan, Upload
+from aeorsync.device.folder.model.steps import DeleteRemote, Plan, Upload
 from aeorsync.device.folder.model.waits import Step, Wait
 from aeorsync.runtime.command_lines import command_line
 
@@ -16,6 +16,11 @@ _OUTSIDE_MESSAGE: Final = (
     "you have no access to this place on the server, so the file is kept here. If `aeorsync sync "
     "status` shows that your access is suspended, leave it: files in your shares are uploaded "
     f'afterwards. Otherwise move it into a shared folder, or out of "{SHARED_NAME}"'
+)
+_DELETED_OUTSIDE_MESSAGE: Final = (
+    "you have deleted this file, but it is in none of your shares, so it stays on the server. "
+    "`aeorsync restore` with its path downloads it again. A home can send such changes only with "
+    "a person's login, not with a key from `aeorsync keys create`"
 )
 
 
@@ -37,7 +42,8 @@ def is_outside_shares(scope: RemoteScope, shares: AbstractSet[str], path: str) -
 
 def restrict_to_shares(scope: RemoteScope, shares: AbstractSet[str], plan: Plan) -> None:
     """Send nothing outside the shares. A file that was moved there stays on the server."""
-    plan.remove_steps(Step.REMOTE_DELETE, lambda path: is_outside_shares(scope, shares, path))
+    deleted = [step for step in plan.remote_deletes if is_outside_shares(scope, shares, step.path)]
+    plan.postpone(_deletion_outside_shares(step) for step in deleted)
     outside = [step for step in plan.uploads if is_outside_shares(scope, shares, step.path)]
     if not outside:
         return
@@ -52,6 +58,11 @@ def _wait_outside_shares(upload: Upload) -> Wait:
     if is_folder(upload.fingerprint):  # only files are reported
         return Wait(waits.OUTSIDE_SHARES, upload.path)
     return Wait(waits.OUTSIDE_SHARES, upload.path, _OUTSIDE_MESSAGE)
+
+
+def _deletion_outside_shares(deletion: DeleteRemote) -> Wait:
+    message = "" if deletion.synced.is_folder else _DELETED_OUTSIDE_MESSAGE
+    return Wait(waits.DELETED_OUTSIDE_SHARES, deletion.path, message)
 
 
 def find_large_shares(

@@ -1,7 +1,8 @@
 """The stage of a sync pass that finds the shares, and brings back those that left the disk.
 
 It applies to a home, and to a folder that syncs ``/``. It runs before moves are followed, so a
-share that was dragged elsewhere is uploaded there as a copy.
+share that was dragged elsewhere is uploaded there as a copy. Any other folder may itself be a
+share, whose end this stage reports if no file does.
 """
 
 from contextlib import suppress
@@ -14,8 +15,8 @@ from aeorsync.device.folder.context import PassContext
 from aeorsync.device.folder.guard import holds, share_deletions
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.model import local
-from aeorsync.device.folder.model.events import Noted
-from aeorsync.device.folder.model.local import LocalChanges
+from aeorsync.device.folder.model.events import Noted, ProblemReason
+from aeorsync.device.folder.model.local import WHOLE_FOLDER, LocalChanges
 from aeorsync.device.folder.model.options import RestorePass, RestoreStep
 from aeorsync.device.folder.model.remote import SharingServer, is_folder
 from aeorsync.device.folder.pair import SyncPair
@@ -23,6 +24,7 @@ from aeorsync.device.folder.plan import restoring
 from aeorsync.errors import ConflictError, DeniedError, NotFoundError
 from aeorsync.runtime import blocking, presence
 from aeorsync.runtime.command_lines import command_line
+from aeorsync.wire.trash import TrashRequest
 
 _RESTORED_MESSAGE: Final = (
     "it was deleted while the share's directory was being removed, so it is back in the share"
@@ -33,6 +35,8 @@ async def check_shares(
     pair: SyncPair, context: PassContext, changes: LocalChanges, *, is_full: bool
 ) -> bool:
     """Update `SyncPair.shares`. Return whether one was removed, which requires a full pass."""
+    if is_full and not changes and await _is_empty_and_hidden(pair):
+        context.report_problem(WHOLE_FOLDER, ProblemReason.REFUSED, _describe_hidden(context))
     can_have_shares = pair.scope.is_home or not pair.scope.prefix
     if not can_have_shares or pair.mount or pair.private:
         return False
@@ -78,6 +82,31 @@ def convert_to_home(folder: Path, ledger: Ledger, *, is_new_here: bool) -> None:
         ledger.make_home()
         ledger.journal.has_unchecked_shares = is_new_here and has_shared_directory
         ledger.journal.request_listing()
+
+
+async def _is_empty_and_hidden(pair: SyncPair) -> bool:
+    """Whether the server no longer shows an empty synced directory, and not for a deletion."""
+    ledger, path = pair.ledger, pair.scope.prefix
+
+    def read_lost_identity() -> int | None:
+        created, reported = ledger.items.at([WHOLE_FOLDER])[WHOLE_FOLDER]
+        return created if reported is None and ledger.is_empty() else None
+
+    created = await blocking.run(read_lost_identity)
+    if created is None:
+        return False
+    location = (await pair.server.locate({path: created})).get(path)
+    if location is None or location.state != "gone":
+        return False
+    return not (await pair.server.deleted_versions(TrashRequest([path]))).items
+
+
+def _describe_hidden(context: PassContext) -> str:
+    return local.printable(
+        f"{context.scope.prefix} is no longer shared with you, or is gone from the server. "
+        "Syncing continues if it returns. To stop syncing this folder, run "
+        f"`{command_line('remove', context.root.path)}`"
+    )
 
 
 async def _update_shares(server: SharingServer, pair: SyncPair) -> None:
