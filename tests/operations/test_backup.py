@@ -1,6 +1,7 @@
 """``backup init`` and ``backup run`` refuse unsafe places and record true results."""
 
 import json
+import os
 import shlex
 import sqlite3
 from pathlib import Path
@@ -16,6 +17,8 @@ from aeorsync.errors import StartupError
 from aeorsync.node.api.state.backups import BackupMonitor
 from aeorsync.node.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.runtime.clock import SystemClock
+from aeorsync.system import volumes
+from aeorsync.system.interface.volumes import UNKNOWN_DISK
 from tests.storage.stores import flip_bit, pack_files
 from tests.support.storage.backups import (
     leave_to_other_nodes,
@@ -45,6 +48,18 @@ def test_an_unsafe_destination_changes_nothing(data: Path, place: str, reason: s
     with pytest.raises(StartupError, match=reason):
         backup.init(data.parent / place, same_disk=place != "usb")
     assert set(data.parent.rglob("*")) == before
+
+
+def test_a_disk_that_the_system_does_not_name_is_accepted_with_a_warning(
+    data: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (usb := data.with_name("usb")).mkdir()
+    monkeypatch.setattr(
+        volumes, "disk_ids", lambda folder: frozenset({str(os.fstat(folder).st_ino), UNKNOWN_DISK})
+    )
+    backup.init(usb)
+    assert "is not known whether" in " ".join(capsys.readouterr().err.split())
+    assert state(data).get("disk_risk") is None
 
 
 def test_json_output_is_one_object(data: Path, capsys: pytest.CaptureFixture[str]) -> None:

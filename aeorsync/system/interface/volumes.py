@@ -10,6 +10,8 @@ from aeorsync.system.interface.files import StrPath
 
 MEMORY: Final = "memory"
 """The disk ID of a volume that loses its content at a restart."""
+UNKNOWN_DISK: Final = "unknown"
+"""Stands for the disks below a local volume that the system does not name."""
 
 
 class Capabilities(NamedTuple):
@@ -113,8 +115,8 @@ class Volumes(Protocol):
     def disk_ids(self, directory: int) -> frozenset[str]:
         """Return the IDs of what stores a directory. Two directories on one volume share an ID.
 
-        Only Linux also looks through partitions, subvolumes and device mappers, and reports
-        `MEMORY`. The IDs are valid until something is unmounted.
+        So do two on partitions of one disk, unless either has `UNKNOWN_DISK`. Only Linux reports
+        `MEMORY`. The IDs are valid until something is unmounted. The call may take seconds.
         """
 
     def mount_id(self, target: StrPath | int) -> str:

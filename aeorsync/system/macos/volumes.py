@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Final
 
 from aeorsync.system.interface.files import StrPath
-from aeorsync.system.interface.volumes import Capabilities, Space, WalIndex
+from aeorsync.system.interface.volumes import UNKNOWN_DISK, Capabilities, Space, WalIndex
 from aeorsync.system.macos import paths, writing
 from aeorsync.system.macos.native import attributes, mounts
 from aeorsync.system.posix import volumes as posix
@@ -51,7 +51,14 @@ def space(target: StrPath | int) -> Space:
 
 
 def disk_ids(directory: int) -> frozenset[str]:
-    return frozenset({mount_id(directory)})
+    mount, ids = mounts.find_mount(directory), {mount_id(directory)}
+    if mount is None:
+        ids.add(UNKNOWN_DISK)
+    elif mount.is_local:
+        from aeorsync.system.macos.disks import find_disks  # noqa: PLC0415 - slow to load
+
+        ids |= find_disks(mount.path)
+    return frozenset(ids)
 
 
 def wal_index(database: StrPath) -> WalIndex | None:  # noqa: ARG001

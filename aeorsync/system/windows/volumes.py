@@ -8,7 +8,7 @@ from typing import Final
 
 from aeorsync.system.interface.files import StrPath
 from aeorsync.system.interface.volumes import Capabilities, Space, WalIndex
-from aeorsync.system.windows import entries, handles, native
+from aeorsync.system.windows import disks, entries, handles, native
 from aeorsync.system.windows.names import name_error
 
 assert sys.platform == "win32"  # noqa: S101 - for the type checker
@@ -78,7 +78,10 @@ def volume_id(descriptor: int) -> int:
 
 
 def disk_ids(directory: int) -> frozenset[str]:
-    return frozenset({str(volume_id(directory))})
+    handle, ids = handles.from_descriptor(directory), {str(volume_id(directory))}
+    if not is_on_file_server(handle):
+        ids |= disks.find_disks(handle)
+    return frozenset(ids)
 
 
 def wal_index(database: StrPath) -> WalIndex | None:  # noqa: ARG001

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from aeorsync.system import files, volumes
 from aeorsync.system.interface.files import FileDescriptor
-from aeorsync.system.interface.volumes import MEMORY
+from aeorsync.system.interface.volumes import MEMORY, UNKNOWN_DISK
 
 
 class DiskRisk(StrEnum):
@@ -18,9 +18,14 @@ class DiskRisk(StrEnum):
 def find_disk_risk(source: Path, destination: Path) -> DiskRisk | None:
     """Return why a destination, which need not exist yet, is no safe place for a copy."""
     disks = _disk_ids(destination)
-    if disks & _disk_ids(source):
+    if (disks & _disk_ids(source)) - {UNKNOWN_DISK}:
         return DiskRisk.SAME_DISK
     return DiskRisk.IN_MEMORY if MEMORY in disks else None
+
+
+def is_disk_unknown(source: Path, destination: Path) -> bool:
+    """Whether two folders may be on one disk, although `find_disk_risk` finds no risk."""
+    return UNKNOWN_DISK in _disk_ids(source) | _disk_ids(destination)
 
 
 def _disk_ids(folder: Path) -> frozenset[str]:
