@@ -8,16 +8,18 @@ and are uploaded again only if the node lacks them.
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from itertools import zip_longest
 from typing import Final
 
-from msgspec import Struct
+from msgspec import Struct, convert
 from msgspec.structs import replace
 
-from aeorsync.client.call import Consistency
+from aeorsync.client.call import Consistency, url_path
 from aeorsync.client.calls.point_in_time import DryRunOptions, PointInTime, to_epoch_ms
 from aeorsync.client.history import merge_versions
 from aeorsync.client.model import (
     DIRECTORY,
+    Conflict,
     Entry,
     History,
     HistoryRow,
@@ -250,26 +252,57 @@ class PrivateHistoryCalls(PrivateWriteCalls):
             raise BadRequestError("dry_run and after require at; nothing was changed")
         state = VersionSelector(version, snapshot)
         top = (await self.store.look_up(full_path, state)).entry
-        then = await self._subtree(top, state) if version is None else {full_path: top}
+        then: dict[str, Entry] = {full_path: top}
+        if version is None:
+            then = await self._subtree(top, state)
         current = await self._stat_or_none(full_path)
         now = {} if current is None else await self._subtree(current, CURRENT_STATE)
         if version is not None and current is not None and current.is_folder != top.is_folder:
             raise ConflictError(f"{full_path} is now a {current.kind}; nothing was changed")
+        losers = {} if snapshot is None else await self._losers_in_snapshot(then, snapshot)
+        conflicts = await self._server.look_up(
+            inner for inner, entry in now.items() if snapshot is not None and entry.conflict
+        )
         wanted: _RestoreTargets = {
             **dict.fromkeys(now.keys() - then.keys() if version is None else ()),
             **{
                 one: (old, state)
                 for one, old in then.items()
                 if not _is_same_version(old, now.get(one))
+                or not _has_losers(conflicts.get(one), losers.get(one, ()))
             },
         }
-        before = await self._apply_restore(wanted, now, consistency)
+        before = await self._apply_restore(wanted, now, consistency, losers)
         kept = []
         if wanted and current is not None and not current.is_folder:
             kept = await self._decrypt_retained(
                 full_path, [RetainedVersion(version=current.version or "", end="replaced")]
             )
         return RestoreResult(changed=len(wanted), path=full_path, kept=kept, before=before)
+
+    async def _losers_in_snapshot(
+        self, entries: Mapping[str, Entry], snapshot: str
+    ) -> dict[str, list[_PastVersion]]:
+        """Return the losing versions of those entries of a snapshot that are in conflict there."""
+
+        async def read(entry: Entry) -> list[_PastVersion]:
+            url = url_path("/sync/conflicts", self._server.encrypt_path(entry.path))
+            try:
+                reply = await self._node.call("GET", url, query={"snapshot": snapshot})
+            except BadRequestError:  # a node of 0.6.0 does not list them
+                return []
+            _, *sides = convert(reply, Conflict).versions
+            others = [side.id for side in sides if not side.deleted]
+            losers: list[_PastVersion] = []
+            for state in map(VersionSelector, others):
+                loser = (await self.store.look_up(entry.path, state)).entry
+                if not (loser.is_folder or isinstance(loser, ForgedEntry)):
+                    losers.append((loser, state))
+            return losers
+
+        in_conflict = {path: one for path, one in entries.items() if one.conflict}
+        found = await map_concurrently(read, in_conflict.values())
+        return dict(zip(in_conflict, found, strict=True))
 
     async def _subtree(self, top: Entry, state: VersionSelector) -> dict[str, Entry]:
         """Return an entry and all its descendants."""
@@ -478,7 +511,9 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         steps += [step for step in written if len(step) == 1]
         conflicts = [step for step in written if len(step) > 1]
         await self.apply(steps, consistency=consistency)
-        await self.apply(conflicts, "keep", consistency)
+        # A commit takes a path only once with each base, so every side needs another commit.
+        for sides in zip_longest(*conflicts):
+            await self.apply(([side] for side in sides if side), "keep", consistency)
         applied = steps + conflicts
         if not applied:
             return None

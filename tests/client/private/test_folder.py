@@ -278,6 +278,36 @@ def test_folder_is_restored_to_a_time_or_snapshot(client, diary, folder, way):
     assert {"moved": None} | contents(diary) == {"moved": None} | after
 
 
+@pytest.mark.parametrize("way", ["at", "snapshot"])
+@pytest.mark.parametrize("then", ["deleted", "resolved", "left alone"])
+def test_a_restore_brings_back_all_sides_of_a_conflict(client, diary, folder, then, way):
+    plan = f"{folder}/d/plan"
+    base = diary.put(plan, b"base").etag
+    for text in (b"one", b"two", b"three"):
+        diary.put(plan, text, base=base)
+    past = {"at": moment()} if way == "at" else {"snapshot": client.snapshot(folder[1:]).name}
+    if then == "deleted":
+        diary.delete(plan)
+    elif then == "resolved":
+        diary.resolve(plan)
+    done = diary.restore(**past)
+    assert done.changed == (0 if then == "left alone" else 1)
+    sides = [diary.read(plan, version=side.id) for side in diary.conflict(plan).versions]
+    assert sides == [b"three", b"two", b"one"]
+
+
+def test_a_private_folder_returns_from_the_trash_with_all_sides_of_a_conflict(client, folder):
+    client.make_private(f"{folder}/diary", passphrase="sesame")
+    diary, plan = client.private(f"{folder}/diary", passphrase="sesame"), f"{folder}/diary/plan"
+    base = diary.put(plan, b"base").etag
+    for text in (b"one", b"two", b"three"):
+        diary.put(plan, text, base=base)
+    client.delete(folder, recursive=True)
+    client.undelete(folder, recursive=True)
+    sides = [diary.read(plan, version=side.id) for side in diary.conflict(plan).versions]
+    assert sides == [b"three", b"two", b"one"]
+
+
 def test_restore_to_a_time_before_the_folder_existed_deletes_nothing(client, folder):
     before = moment()
     client.make_private(folder, passphrase="sesame")

@@ -10,7 +10,7 @@ files are restored. Entries created in the folder since the deletion are left un
 
 import heapq
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -57,8 +57,18 @@ from aeorsync.node.api.web.replies import RestoredReply, RestoreRequest
 from aeorsync.node.storage.changes import operations
 from aeorsync.node.storage.changes.permissions import require_create
 from aeorsync.node.storage.commit.draft import Draft
-from aeorsync.node.storage.commit.path_state import is_file_or_symlink
-from aeorsync.node.storage.snapshots.trash import Deletion, Trash, is_current, restore_deletion
+from aeorsync.node.storage.commit.path_state import (
+    is_file_or_symlink,
+    recreated_side_base,
+    state_of,
+)
+from aeorsync.node.storage.snapshots.trash import (
+    Deletion,
+    Trash,
+    is_current,
+    other_private_sides,
+    restore_deletion,
+)
 from aeorsync.node.storage.snapshots.trash_groups import DeletionGroup, TrashGroups
 from aeorsync.node.storage.snapshots.whereabouts import Whereabouts
 from aeorsync.node.storage.tree.private_folders import (
@@ -308,10 +318,13 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
         if exists:
             raise ConflictError(f"{path} is not deleted on the server; nothing was changed")
         raise operations.nothing_deleted_error(path)
+    losers = await blocking.run(_find_losers, node, wanted)
     contents = {version.content for _, version, *_ in wanted if version.is_file}
+    contents.update(loser.content for sides in losers.values() for loser in sides)
     with suppress(UnavailableError):
         await node.member.snapshot_trees.fetch_contents(list(contents))
     intact = {content for content in contents if await _is_intact(node, content)}
+    losers = {at: [one for one in sides if one.content in intact] for at, sides in losers.items()}
     missing: list[str] = []
     restorable: list[Deletion] = []
     for deletion in wanted:
@@ -335,7 +348,7 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
             )
         )
 
-    operation = partial(_restore_all, deleted=restorable, access=access)
+    operation = partial(_restore_all, deleted=restorable, losers=losers, access=access)
     return await call.commit_to_tree(operation, reply)
 
 
@@ -348,6 +361,12 @@ def _find_deleted(node: Node, path: TreePath, access: rules.Access) -> tuple[lis
         reject_private_restore(view, path)
         deleted = Trash(Whereabouts(view, access)).deleted_together(path)
         return deleted, visible is not None and access.may_list(path)
+
+
+def _find_losers(node: Node, deleted: Sequence[Deletion]) -> dict[TreePath, list[Version]]:
+    """Return the versions that return in conflict with the deleted ones, by path."""
+    with node.repository.view() as view:
+        return {one.path: sides for one in deleted if (sides := other_private_sides(view, one))}
 
 
 def _path_exists_error(path: TreePath) -> ConflictError:
@@ -364,7 +383,10 @@ async def _is_intact(node: Node, content: Content) -> bool:
 
 
 def _restore_all(
-    draft: Draft, deleted: Sequence[Deletion], access: rules.Access
+    draft: Draft,
+    deleted: Sequence[Deletion],
+    losers: Mapping[TreePath, Sequence[Version]],
+    access: rules.Access,
 ) -> tuple[list[str], list[str], list[str]]:
     """Restore deleted paths.
 
@@ -379,7 +401,7 @@ def _restore_all(
     for one in deleted:
         if one[0] in skipped:
             continue
-        is_restored = _restore_entry(draft, one, access)
+        is_restored = _restore_entry(draft, one, losers.get(one.path, ()), access)
         if is_restored or access.may_know_exists(one[0]):
             (done if is_restored else taken).append(one[0])
     if taken and not done:
@@ -387,10 +409,15 @@ def _restore_all(
     return done, taken, [*private]
 
 
-def _restore_entry(draft: Draft, deletion: Deletion, access: rules.Access) -> bool:
+def _restore_entry(
+    draft: Draft, deletion: Deletion, losers: Sequence[Version], access: rules.Access
+) -> bool:
     if draft.live(deletion.path) is not None or not is_current(draft, deletion):
         return False  # another client changed it meanwhile
     with suppress(ConflictError):  # a file has replaced its parent folder, or the reverse
-        restore_deletion(draft, deletion, access)
+        winner = restore_deletion(draft, deletion, access)
+        for loser in losers:  # each keeps its earlier stamp, and so stays a loser
+            state = state_of(loser, base=recreated_side_base(loser), created=winner.created)
+            draft.write(deletion.path, state, winner.vector, again=loser)
         return True
     return False

@@ -55,14 +55,17 @@ async def with_revision(call: Call, endpoint: Endpoint) -> Call:
         found = await blocking.run(find_fork, call.node, fork)
         call = await _limited_to_history(call, found.trees[0])
         return msgspec.structs.replace(call, node=node_in_fork(call.node, found))
-    if snapshot or root:
-        trees = await blocking.run(
-            _find_past_trees, call.node, snapshot, root, permissions.feed_positions_for(call)
-        )
-        call = await _limited_to_history(call, trees[0])
-        past = PastRevision(call.node.repository, trees)
-        return msgspec.structs.replace(call, node=replace(call.node, tree=past))
-    return call
+    return await with_past_revision(call, snapshot, root) if snapshot or root else call
+
+
+async def with_past_revision(call: Call, snapshot: str | None, root: str | None = None) -> Call:
+    """Return the call with its tree set to that of a snapshot, or else of a root hash."""
+    trees = await blocking.run(
+        _find_past_trees, call.node, snapshot, root, permissions.feed_positions_for(call)
+    )
+    call = await _limited_to_history(call, trees[0])
+    past = PastRevision(call.node.repository, trees)
+    return msgspec.structs.replace(call, node=replace(call.node, tree=past))
 
 
 async def _limited_to_history(call: Call, root: bytes) -> Call:

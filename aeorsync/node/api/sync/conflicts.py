@@ -21,7 +21,7 @@ from aeorsync.core import paths
 from aeorsync.core.ancestors import is_content_base
 from aeorsync.core.auth import access as rules
 from aeorsync.core.auth.access import Op
-from aeorsync.core.merge import is_same_state
+from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Entry, Version, kind_name
 from aeorsync.errors import (
@@ -44,7 +44,7 @@ from aeorsync.node.api.past_versions import (
 )
 from aeorsync.node.api.request import etag_headers, permissions
 from aeorsync.node.api.request.paging import PAGING_PARAMETERS, Paging
-from aeorsync.node.api.request.revision import VERSION_ID
+from aeorsync.node.api.request.revision import VERSION_ID, with_past_revision
 from aeorsync.node.api.state.chunk_access import identity_of
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.api.web.endpoint import (
@@ -57,6 +57,7 @@ from aeorsync.node.api.web.endpoint import (
     flag_parameter,
     json_response,
     text_header,
+    text_parameter,
     walk_response,
 )
 from aeorsync.node.api.web.steps import IdempotentSteps
@@ -102,6 +103,7 @@ _PICK_KEYWORDS = frozenset({"winner", "loser"})
 
 _IF_MATCH = text_header("If-Match", "Proceed only if the conflict still has this ETag.")
 _CHECK_MERGE = flag_parameter("check_merge", "Also report whether the versions can be merged.")
+_SNAPSHOT = text_parameter("snapshot", "Get the conflict that the path has in this snapshot.")
 type _SubmittedDecisions = list[tuple[TreePath, Future[BulkResolveResult] | AeorError]]
 """Paths with their submitted commits, or the errors that prevented them."""
 _SELECTION_STEP = "paths"
@@ -127,11 +129,15 @@ async def list_conflicts(call: Call) -> Json[ConflictsReply]:
     "/sync/conflicts/{path:path}",
     access=Audience.USER,
     errors=(NotFoundError,),
-    parameters=(_CHECK_MERGE,),
+    parameters=(_CHECK_MERGE, _SNAPSHOT),
 )
 async def show_conflict(call: Call) -> Json[ConflictDetails]:
     """Get one conflict."""
+    if snapshot := call.query.text(_SNAPSHOT.name):
+        call = await with_past_revision(call, snapshot)
     permissions.require(call, call.path, Op.READ, no_conflict_error(call.path).message)
+    if snapshot:
+        return json_response(await blocking.run(_get_past_conflict, call.node, call.path))
     checks_merge = call.query.flag(_CHECK_MERGE.name)
     conflict = await blocking.run(_get_conflict, call.node, call.path, call.caller.access)
     if checks_merge:
@@ -154,6 +160,17 @@ def _get_conflict(node: Node, path: TreePath, access: rules.Access) -> ConflictD
     if shown is None:
         raise no_conflict_error(path)
     return _describe_conflict(node, shown, is_whole=True)
+
+
+def _get_past_conflict(node: Node, path: TreePath) -> ConflictDetails:
+    with node.tree.view() as view:
+        entry = None if paths.is_system(path) else view.live_entry(path)
+    if entry is not None:
+        visible = node.repository.apply_conflict_policy(path, visible_versions(entry))
+        if visible.losers:
+            conflict = Conflict(path, entry, visible, is_file_and_folder=False)
+            return _describe_conflict(node, conflict)
+    raise no_conflict_error(path)
 
 
 def visible_conflict(node: Node, conflict: Conflict, access: rules.Access) -> Conflict | None:

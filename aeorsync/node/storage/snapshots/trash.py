@@ -32,6 +32,7 @@ from aeorsync.core.paths import (
     parent_key,
     to_key,
 )
+from aeorsync.core.private.layout import SEALED_TYPE
 from aeorsync.core.tree.nodes import child_id
 from aeorsync.core.versions import Version
 from aeorsync.errors import ConflictError, NotFoundError
@@ -40,10 +41,11 @@ from aeorsync.node.storage.changes.permissions import is_path_occupied
 from aeorsync.node.storage.commit import replaced_versions
 from aeorsync.node.storage.commit.draft import Draft
 from aeorsync.node.storage.commit.path_state import state_of
+from aeorsync.node.storage.commit.resolved_conflicts import find_resolved_conflict
 from aeorsync.node.storage.snapshots.whereabouts import Whereabouts
 from aeorsync.node.storage.tree.move_records import Move, winning_version
 from aeorsync.node.storage.tree.snapshot_records import REPLACED
-from aeorsync.node.storage.tree.views import key_ranges_in_folder
+from aeorsync.node.storage.tree.views import View, key_ranges_in_folder
 
 
 class Deletion(NamedTuple):
@@ -337,6 +339,19 @@ def is_current(draft: Draft, deletion: Deletion) -> bool:
     # A carried deletion also counts if a new entry at its old path has made it a replaced version.
     record = winning_version(draft, replaced_versions.replaced_version_key(key, deletion.version))
     return bool(deletion.moves) and record is not None and not record.is_purge
+
+
+def other_private_sides(view: View, deletion: Deletion) -> list[Version]:
+    """Return the losing versions of a private file that was deleted while it was in conflict.
+
+    They return with the file, because only the key's holder may discard a version there.
+    """
+    version = deletion.version
+    if version.media_type != SEALED_TYPE:
+        return []
+    resolved = find_resolved_conflict(view, deletion.source, version.id)
+    sides = [] if resolved is None else resolved.sides
+    return [side for side in sides if side.is_live_file and side.content != version.content]
 
 
 def restore_deletion(draft: Draft, deletion: Deletion, access: Access) -> Version:
