@@ -209,6 +209,7 @@ def _render_status(
     return [
         head,
         _render_conflict_count(conflicts, node),
+        Text(f"  all data last read: {format_time(reply.get('last_read_at') or 0) or 'not yet'}"),
         *_render_backup(reply["backup"]),
         *warnings,
         *render_expiring(expiring),

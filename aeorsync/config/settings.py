@@ -134,6 +134,7 @@ class Settings(msgspec.Struct, frozen=True):
     keep_versions: int = KEEP_VERSIONS_S
     # Maximum hours between garbage collections. With 0, they run only on request.
     gc_interval: int = 24
+    scrub_interval: int = 30  # days in which all data is read once; 0 for never
     cors_origins: tuple[str, ...] = ()  # allowed origins; `*` for all; empty for none
     # Networks of proxies that are trusted to report the client's address.
     trusted_proxies: tuple[str, ...] = ()
@@ -406,6 +407,7 @@ def _build_settings(given: Mapping[str, RawValue]) -> Settings:
         bandwidth_limit=values.parse_int(given["bandwidth_limit"], 0, MAX_BANDWIDTH),
         upload_limit=values.parse_int(given["upload_limit"], 0, MAX_BANDWIDTH),
         gc_interval=values.parse_int(given["gc_interval"], 0, 8760),
+        scrub_interval=values.parse_int(given["scrub_interval"], 0, 3650),
         tombstone_retention=values.parse_duration(
             given["tombstone_retention"], 1, MAX_RETENTION_S
         ),

@@ -467,6 +467,14 @@ SETTINGS: Final = (
         kind=int,
     ),
     Setting(
+        name="scrub_interval",
+        toml="storage.scrub_interval_days",
+        default="30",
+        help="Days in which all data is read once to find damage, 0 to 3650. With 0, it never is.",
+        metavar="DAYS",
+        kind=int,
+    ),
+    Setting(
         name="tombstone_retention",
         toml="storage.tombstone_retention",
         default="30d",

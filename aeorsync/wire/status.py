@@ -122,6 +122,8 @@ class StatusReply(msgspec.Struct, frozen=True):
             it was replaced. The old key may still open them.
         rejections: The changes that this node or a peer cannot store. Such a peer is not in sync.
         is_joining: Whether this node has joined a cluster, and has yet to finish its first sync.
+        last_read_at: All data of the node has been read and checked since this time, in
+            milliseconds since the Unix epoch. Null if it has yet to be read for the first time.
     """
 
     node_id: int
@@ -148,3 +150,4 @@ class StatusReply(msgspec.Struct, frozen=True):
     unconfirmed_nodes: list[str]
     rejections: list[PeerRejection]
     is_joining: bool
+    last_read_at: int | None = None

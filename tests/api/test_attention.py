@@ -134,7 +134,7 @@ def test_a_file_that_stays_damaged_for_weeks_is_still_listed_after_a_restart(
     with monkeypatch.context() as patches:
         patches.setattr(content_files, "LOST_RETENTION_MS", -1)  # the week is over
         assert call.json("GET", "/attention")["items"] == before
-    assert damaged_files.DamagedFiles().list_paths(call.here.node.repository, 0) == ["/tax.txt"]
+    assert list(damaged_files.DamagedFiles().find(call.here.node.repository, 0)) == ["/tax.txt"]
 
 
 def test_a_suspended_share_is_listed_for_its_maker_until_it_is_resumed(call: NodeClient) -> None:

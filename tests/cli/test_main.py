@@ -87,6 +87,7 @@ FLAGS = {
     "bandwidth_limit": ("9", 9),
     "upload_limit": ("8", 8),
     "gc_interval": ("3", 3),
+    "scrub_interval": ("90", 90),
     "tombstone_retention": ("3h", 10_800),
     "keep_versions": ("0", 0),
     "search": ("off", False),

@@ -300,6 +300,7 @@ def test_auth_cannot_be_disabled_on_a_non_loopback_host(host: str) -> None:
         ("jwt_expiry", 60, 2_419_200),
         ("sync_interval", 1, 3600),
         ("gc_interval", 0, 8760),
+        ("scrub_interval", 0, 3650),
     ],
 )
 def test_a_number_is_taken_within_its_range_only(name: str, low: int, high: int) -> None:

@@ -36,6 +36,7 @@ OWN = {
         "a record in our own database"
     ),
     "storage.access.exposed_keys:ExposedKeyScanner._load_position": "a record in our database",
+    "server.backup_repair:_store_chunks": "files that our own child wrote in a private directory",
     "cli.private.decrypt:_unlock": "a slot is typed, and left out if it is not",
     "folder.lending.measure:_draw_chunk": "a chunk list in our own ledger",
     "storage.store.clone_damage:CloneDamage.__init__": "names of records in our own database",

@@ -80,16 +80,13 @@ def _advise_on_backup(*, repair: bool, is_database_damaged: bool) -> str:
 
 
 def _advise_on_node(result: VerificationResult, *, repair: bool) -> str:
-    if repair:
-        return (
-            "Start the node to fetch the damaged data from its peers, or upload the files again."
+    if repair or result.quarantined:
+        advice = (
+            "Start the node. It replaces damaged data from its peers, its backup or a synced "
+            "folder. If none has a good copy, upload the files again."
         )
-    if result.quarantined:
-        return (
-            "The damaged data no longer counts as a copy, and the node fetches it from its peers "
-            "once it runs. --repair also fixes what it can locally."
-        )
-    return "--repair fixes what it can locally and lets the node fetch the rest from its peers."
+        return advice if repair else f"{advice} --repair also fixes what it can locally."
+    return "--repair fixes what it can locally. Once it runs, the node fetches the missing data."
 
 
 def _recommend_backup(data: Path, result: VerificationResult) -> None:

@@ -383,8 +383,10 @@ def read_plain_chunks(
     """Return the data of the chunks that are stored locally and intact. Blocking."""
     found = {}
     for chunk in repository.stored_chunks(names):
-        with suppress(CorruptError):  # the next read of a file with this chunk fetches it again
+        try:
             found[chunk.id] = unpack(chunk)
+        except CorruptError:
+            repository.chunk_source.quarantine([chunk.id])
     return found
 
 

@@ -90,19 +90,23 @@ class ContentFetcher:
 
     async def run(self) -> None:
         """Periodically fetch damaged or lost chunks again; runs until cancelled."""
-        pause = RESTORE_PAUSE_S
+        pause, skipped = RESTORE_PAUSE_S, 0
         try:
             while True:
-                lost = await blocking.run(
-                    self._repository.lost_chunks.list_to_fetch, RESTORE_BATCH_CHUNKS
+                listed = await blocking.run(
+                    self._repository.lost_chunks.list_to_fetch, skipped + RESTORE_BATCH_CHUNKS + 1
                 )
+                lost = listed[skipped : skipped + RESTORE_BATCH_CHUNKS]
                 left = await self._restore_damaged_chunks(lost) if lost else ()
                 if len(left) < len(lost):
                     _log.info("damaged chunks fetched again", count=len(lost) - len(left))
-                made_no_progress = bool(lost) and len(left) == len(lost)
-                pause = (
-                    min(pause * 2, MAX_RESTORE_PAUSE_S) if made_no_progress else RESTORE_PAUSE_S
-                )
+                # Chunks that no peer has must not keep the following ones waiting.
+                has_more = len(listed) > skipped + len(lost)
+                skipped = skipped + len(left) if has_more else 0
+                if not lost or len(left) < len(lost):
+                    pause = RESTORE_PAUSE_S
+                elif not has_more:
+                    pause = min(pause * 2, MAX_RESTORE_PAUSE_S)
                 await asyncio.sleep(pause)
         finally:
             with suppress(asyncio.CancelledError):

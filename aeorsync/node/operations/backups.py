@@ -168,6 +168,7 @@ def _state_after_copy(
     state = BackupState(str(destination))
     if recorded and _has_destination(recorded, destination):
         state = copy(recorded)
+    state.damaged_chunks = sorted(name.hex() for name in origin.unreadable_ids)
     if origin.is_damaged:
         state.error = (
             f"the node is damaged. Its intact data was copied to {destination}, and no content "

@@ -66,7 +66,7 @@ def verify_folder(folder: DataFolder, progress: Progress, *, repair: bool) -> Ve
                 backup.require_unchanged()
     else:
         with _open_repository(folder) as repository:
-            result = verify(repository, progress, repair=repair, quarantine=True)
+            result = verify(repository, progress, repair=repair, record=not is_of_backup)
         if not is_of_backup:
             return Verification(result)
         with inspect_backup(folder.path) as backup:

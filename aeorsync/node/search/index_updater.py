@@ -5,8 +5,8 @@
     feed truncated or replaced    compare the trees, or walk if the old tree is gone
     otherwise                     extract the next texts, then delete unreferenced texts
 
-Each step records the current state of some paths, so steps are idempotent. Reading has no side
-effects on the store: damaged or missing content is neither quarantined nor fetched.
+Each step records the current state of some paths, so steps are idempotent. Damaged content is
+quarantined, as after any read. Missing content is not fetched.
 """
 
 from collections.abc import Iterable
@@ -24,7 +24,7 @@ from aeorsync.node.search import formats
 from aeorsync.node.search.changes import IndexChanges
 from aeorsync.node.search.database import DUE_SLOW_RETRY, Counts, ExtractionState, PendingText
 from aeorsync.node.search.worker import IndexerProcess
-from aeorsync.node.storage.content.files import FileReader, NonQuarantiningSource
+from aeorsync.node.storage.content.files import FileReader
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.tree.views import View, is_system_key
 from aeorsync.runtime.clock import WallClock
@@ -67,7 +67,7 @@ class IndexUpdater:
         self._repository = repository
         self._worker = worker
         self._wall = wall
-        self._reader = FileReader(NonQuarantiningSource(repository.store))
+        self._reader = FileReader(repository.store, may_lack=lambda: True)
         self.position: IndexPosition | None = None  # as of the last step
         self.counts = Counts()  # index totals as of the last count
         # Whether all paths and texts have been indexed at least once since startup.

@@ -71,8 +71,12 @@ def _is_due(monitor: BackupMonitor, state: BackupState) -> bool:
 
 async def _run_backup(destination: str, data: str) -> None:
     """Run the command, and raise `OSError` if it fails."""
-    command = [sys.executable, "-P", "-m", "aeorsync", "backup", "run", destination, "-D", data]
-    child, stderr = processes.start_worker(command)
+    await run_child("aeorsync", "backup", "run", destination, "-D", data)
+
+
+async def run_child(module: str, *arguments: str) -> None:
+    """Run a module that uses the backup's disk, and raise `OSError` if it fails."""
+    child, stderr = processes.start_worker([sys.executable, "-P", "-m", module, *arguments])
     try:
         while child.poll() is None:  # noqa: ASYNC110  # a waiting thread would delay a stop
             await sleep(1)

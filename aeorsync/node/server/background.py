@@ -44,9 +44,11 @@ from aeorsync.node.search import database
 from aeorsync.node.search.service import SearchService
 from aeorsync.node.server.address_publisher import start_publishing_addresses
 from aeorsync.node.server.automatic_backup import WATCHED_RECORDS, backup_loop
+from aeorsync.node.server.backup_repair import BackupRepair
 from aeorsync.node.server.merging import ConflictMerger
 from aeorsync.node.server.open_data import OpenedData
 from aeorsync.node.server.replaced_copies import free_replaced_copies
+from aeorsync.node.server.scrubbing import scrub_loop
 from aeorsync.node.storage.commit.writer import Committed
 from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.node.storage.maintenance.purging import PurgeWorker
@@ -155,6 +157,9 @@ class BackgroundServices:
         if node.backups is not None:
             node.repository.watch_records(node.backups.record_change, *WATCHED_RECORDS)
             supervisor.start("backup", partial(backup_loop, node.backups))
+            supervisor.start("backup repair", BackupRepair(node, self.settings.data).run)
+        if self.settings.scrub_interval:
+            supervisor.start("scrub", partial(scrub_loop, node, self.settings.scrub_interval))
 
     def _create_purge_worker(self) -> PurgeWorker:
         """Return the object that carries out this node's part of purges. Blocking."""

@@ -162,7 +162,7 @@ def test_service_accepts_every_setting(tmp_path: Path) -> None:
             "failure_detector": "", "replace_after": "10", "auto_sync": "on",
             "consistency": "eventual", "ack_timeout": "1", "compression": "gzip",
             "bandwidth_limit": "1000", "gc_interval": "1", "tombstone_retention": "1d",
-            "upload_limit": "1000",
+            "upload_limit": "1000", "scrub_interval": "7",
             "keep_versions": "1d", "announce": "off", "thumbnails": "auto",
             "public_port": str(free_port()), "acme_directory": "https://acme.example/dir",
             "advertise_url": "https://nas.example", "config": str(tmp_path / "aeorsync.toml"),

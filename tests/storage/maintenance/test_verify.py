@@ -144,7 +144,7 @@ def test_a_running_node_counts_a_damaged_tree_node(folder: Path, body: object) -
         root = decode_node(node.store.node(node.head.root))
     sql(folder, "UPDATE nodes SET body = ? WHERE name = ?", body, root.values[-1][:32])
     with closing(open_repository(folder)) as node:
-        assert scrub(node).damaged_nodes == 1
+        assert len(scrub(node).damaged_nodes) == 1
 
 
 def test_damaged_garbage_is_reported_without_a_path(folder: Path) -> None:

@@ -47,6 +47,7 @@ _LOOP_TIMEOUT_S: Final = 5
 _WAITING_PLACES: Final = {
     "AddressPublisher.run",
     "Announcer.run",
+    "BackupRepair.run",
     "ContentFetcher.run",
     "Departure.run",
     "DeviceReports.persist",
@@ -88,6 +89,7 @@ _WAITING_PLACES: Final = {
     "report_to_peers",
     "rewrite_future_versions_once",
     "scheduler_loop",
+    "scrub_loop",
     "task_group",
     "thin_versions_periodically",
 }

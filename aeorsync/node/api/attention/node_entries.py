@@ -79,7 +79,7 @@ def _lost_packs(node: Node) -> AttentionItem | None:
 
 def _damaged_data(node: Node) -> AttentionItem | None:
     damage = node.feature_state(DamagedFiles)
-    paths = damage.list_paths(node.repository, node.wall.monotonic())
+    paths = list(damage.find(node.repository, node.wall.monotonic()))
     if damage.is_database_damaged:
         text = (
             "The node's database is damaged, so some files may be unreadable. Check its disk. "
@@ -92,8 +92,8 @@ def _damaged_data(node: Node) -> AttentionItem | None:
     names = _name_files(paths)
     text = (
         f"The node has damaged data in {names}. Check its disk, and start any node that is off, "
-        "since it may have a good copy. Otherwise upload one from a device or a backup, or delete "
-        "the file on all nodes."
+        "since it may have a good copy. So may the backup's disk, or a device that syncs the "
+        "file: connect them. Otherwise upload the file again, or delete it on all nodes."
     )
     return AttentionItem(id="files-damaged", kind="damage", text=text)
 

@@ -6,6 +6,7 @@ from aeorsync.node.api.cluster.rejections import list_rejections
 from aeorsync.node.api.state.data_disk import describe_full_disk, disk_used_fraction
 from aeorsync.node.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.node.storage.maintenance import eviction
+from aeorsync.node.storage.maintenance.scrub_round import last_read_ms
 from aeorsync.runtime import blocking
 from aeorsync.wire.status import StatusReply
 
@@ -50,6 +51,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
             unconfirmed_nodes=node.rotations.unconfirmed_names() if node.rotations else [],
             rejections=await list_rejections(node),
             is_joining=member.is_joining,
+            last_read_at=await blocking.run(last_read_ms, node.repository),
             full_disk=full_disk,
             old_versions=await blocking.run(
                 eviction.describe_evictions, node.repository, node.wall.now_ms()

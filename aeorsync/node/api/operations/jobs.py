@@ -8,20 +8,24 @@ reindex    does nothing: this node has no indexes
 """
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import asdict
 from functools import partial
 from typing import Annotated, Any, Final
 
 import msgspec
 
-from aeorsync.errors import BadRequestError
+from aeorsync.core.batches import batched
+from aeorsync.errors import AeorError, BadRequestError, UnavailableError
 from aeorsync.node.api.state.copies import CopyCount
 from aeorsync.node.api.state.damaged_files import DamagedFiles
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.api.state.task_queue import TaskControl, TaskRunner
+from aeorsync.node.cluster.repair import NODES_PER_REQUEST
 from aeorsync.node.storage.commit.writer import Committed
 from aeorsync.node.storage.maintenance.collector import CollectionResult
-from aeorsync.node.storage.maintenance.scrub import scrub
+from aeorsync.node.storage.maintenance.scrub import ScrubResult, scrub
+from aeorsync.node.storage.maintenance.scrub_round import record_complete_read
 from aeorsync.node.storage.records.tasks import ScheduleStore, Task, TaskStore
 from aeorsync.node.storage.snapshots import snapshots
 from aeorsync.node.storage.store.base import BACKUP_DAYS
@@ -143,14 +147,16 @@ async def clean_up(node: Node) -> Cleaned:
 
 async def verify_and_repair(node: Node, control: TaskControl) -> dict[str, Any]:
     """Read all chunks and tree nodes, and fetch what is damaged or missing from peers."""
+    began_ms = node.wall.now_ms()
     found = await blocking.run(
         scrub, node.repository, control.report_progress, control.raise_if_cancelled
     )
-    node.feature_state(DamagedFiles).is_database_damaged = found.damaged_nodes > 0
     lost = found.damaged_chunks
     if lost:
         control.report_progress("fetching", 0, len(lost))
-        await node.member.content_fetcher.fetch_chunks(lost)
+    await repair_from_peers(node, found)
+    with suppress(UnavailableError):  # a full disk must not hide the result
+        await blocking.run(record_complete_read, node.repository, began_ms)
     missing = await blocking.run(node.repository.missing_chunks, lost)
     return {
         "chunks": found.chunks,
@@ -158,9 +164,25 @@ async def verify_and_repair(node: Node, control: TaskControl) -> dict[str, Any]:
         "nodes": found.nodes,
         "damaged_chunks": len(lost),
         "recovered_chunks": len(lost) - len(missing),
-        "damaged_nodes": found.damaged_nodes,
+        "damaged_nodes": len(found.damaged_nodes),
         "unreadable_files": [path for path, names in found.files.items() if names & missing],
     }
+
+
+async def repair_from_peers(node: Node, found: ScrubResult) -> None:
+    """Fetch the chunks and tree nodes that a scrub has found damaged or missing."""
+    fetcher, damaged_nodes = node.member.content_fetcher, set(found.damaged_nodes)
+    for remote in fetcher.peers():
+        for batch in batched(sorted(damaged_nodes), NODES_PER_REQUEST):
+            with suppress(AeorError):  # another peer may have them
+                response = await remote.fetch_tree_nodes(list(batch))
+                for name in damaged_nodes & response.bodies.keys():
+                    body = response.bodies[name]
+                    await blocking.run(node.repository.trees.repair_node, name, body)
+                    damaged_nodes.remove(name)
+    node.feature_state(DamagedFiles).is_database_damaged = bool(damaged_nodes)
+    if found.damaged_chunks:
+        await fetcher.fetch_chunks(set(found.damaged_chunks))
 
 
 async def _gc_job(node: Node, args: GcArgs, control: TaskControl) -> dict[str, Any]:

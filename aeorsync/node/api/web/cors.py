@@ -69,6 +69,7 @@ _ALLOWED_HEADERS: Final = (
     "Content-MD5",
     "Repr-Digest",
     "X-AeorSync-Base",
+    "X-AeorSync-Chunks",
     "X-AeorSync-Content-Hash",
     "X-AeorSync-Mode",
     "X-AeorSync-Mtime",

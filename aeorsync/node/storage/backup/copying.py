@@ -71,6 +71,7 @@ from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.sqlite_uri import sqlite_uri
 
+_MAX_UNREADABLE_IDS: Final = 1000
 _ATTEMPTS: Final = 10
 # A source that lacks at most this many bytes of the backup's data is never refused as emptier.
 _MIN_REFUSED_LOSS: Final = 10_000_000
@@ -357,7 +358,7 @@ def _take_snapshot(reader: FolderReader) -> tuple[MovableStoreState, Origin]:
     snapshot = reader.compare()
     if reader.is_backup:  # a copy of a backup has the same origin
         origin = ORIGIN.encoding.decode(snapshot.notes[ORIGIN.key])
-        origin.unreadable_chunks = 0
+        origin.unreadable_chunks, origin.unreadable_ids = 0, set()
     else:
         current_epoch, _ = snapshot.epochs[-1]
         origin = Origin(
@@ -403,6 +404,8 @@ def _copy_chunks(
             if chunk is None:
                 origin.is_damaged = True
                 origin.unreadable_chunks += 1
+                if len(origin.unreadable_ids) < _MAX_UNREADABLE_IDS:
+                    origin.unreadable_ids.add(name)
                 if reader.is_backup:
                     snapshot.notes[LOST_CHUNKS.at(name.hex()).key] = b""
             else:

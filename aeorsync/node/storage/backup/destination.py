@@ -61,6 +61,7 @@ class Origin(msgspec.Struct):
     # after the node has forgotten the loss.
     spared: set[bytes] = set()
     unreadable_chunks: int = 0  # how many of the source's chunks this copy could not read
+    unreadable_ids: set[bytes] = set()  # the ids of the first ones
     check_round: CheckRound = CheckRound()
     # How many current files the copy lacks because only other nodes store them. None if an older
     # version made the copy.

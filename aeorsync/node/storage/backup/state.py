@@ -26,6 +26,8 @@ class BackupState(msgspec.Struct):
     lacking_files: int = 0  # current files that the backup lacks, since only other nodes had them
     allows_partial: bool = False  # the owner gave `--partial`
     was_receiving: bool = False  # files were on their way to the node during the last good run
+    # Hex ids of chunks that the last run found damaged on the node, which then quarantines them.
+    damaged_chunks: list[str] = []
 
 
 def describe_lacking(count: int) -> str:

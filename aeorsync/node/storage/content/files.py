@@ -293,7 +293,7 @@ class FileReader:
         for batch in batched(ordered, _CHUNKS_PER_READ):
             for chunk in self._store.chunks(batch):
                 with suppress(CorruptError):
-                    found[chunk.id] = content_hash(unpack(chunk))
+                    found[chunk.id] = content_hash(self._unpack(chunk))
         return found
 
     def matches_content_hash(self, content: Content) -> bool:
@@ -375,6 +375,11 @@ class LostChunks:
         self._clock = clock
         self._empty_at_count: int | None = None  # `Store.loss_count` when no chunk was lost
 
+    @property
+    def may_exist(self) -> bool:
+        """Whether a chunk may be lost. Never blocks."""
+        return self._store.is_shared or self._store.loss_count != self._empty_at_count
+
     def is_lost(self, name: bytes) -> bool:
         """Whether a chunk was held here and then found damaged or missing."""
         return LOST_CHUNKS.at(name.hex()).read(self._store) is not None
@@ -382,7 +387,7 @@ class LostChunks:
     def list_to_fetch(self, limit: int) -> list[bytes]:
         """Return up to ``limit`` chunks that are still to be fetched; clean up the list."""
         loss_count = self._store.loss_count
-        if loss_count == self._empty_at_count and not self._store.is_shared:
+        if not self.may_exist:
             return []  # even a read would wake the disk, to update the file's access time
         notes = LOST_CHUNKS.all(self._store)
         if not notes:

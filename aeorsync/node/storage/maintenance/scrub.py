@@ -1,10 +1,11 @@
 """Searches for damaged chunks and tree nodes while the node continues to serve requests.
 
 The scrub reads each chunk and tree node and checks it against its id. A damaged chunk is
-quarantined, so that the repair loop fetches it from a peer. Damaged tree nodes are only counted; a
-repair with peers replaces them. The scrub then finds the chunks that current files need but the
-node lacks, regardless of how they were lost. No view stays open for long.
-`storage.maintenance.verify` checks more, but requires a stopped node.
+quarantined, so that a good copy can replace it. The scrub then finds the chunks that current files
+need but the node lacks, regardless of how they were lost. No view stays open for long.
+
+`storage.maintenance.scrub_round` spreads the chunks over a month. `storage.maintenance.verify`
+checks more, but requires a stopped node.
 """
 
 from collections.abc import Callable, Iterator
@@ -15,11 +16,11 @@ from itertools import islice
 from aeorsync.core.dicts import group_pairs
 from aeorsync.core.hashing import node_id
 from aeorsync.core.paths import from_key
-from aeorsync.core.versions import decode_entry
+from aeorsync.core.versions import decode_entry, references
 from aeorsync.errors import CorruptError
 from aeorsync.node.storage.content.files import FileReader, LostChunkError, NonQuarantiningSource
 from aeorsync.node.storage.repository import Repository
-from aeorsync.node.storage.store.base import BEFORE_ALL
+from aeorsync.node.storage.store.checking import check_in_order, quarantine_indexed
 from aeorsync.node.storage.tree.views import is_system_key
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.redact import format_tree_key
@@ -27,7 +28,6 @@ from aeorsync.runtime.redact import format_tree_key
 MAX_FILES = 1000
 _STEP = 500
 _CHUNKS_PER_LOOKUP = 10_000
-_LOCATIONS_PER_PAGE = 100_000
 
 
 @dataclass(slots=True)
@@ -39,7 +39,7 @@ class ScrubResult:
     nodes: int = 0
     # Ids of damaged chunks, which are now quarantined, and of missing chunks that files need.
     damaged_chunks: list[bytes] = field(default_factory=list)
-    damaged_nodes: int = 0  # number of tree nodes that do not match their id
+    damaged_nodes: list[bytes] = field(default_factory=list)  # they do not match their ids
     # The first `MAX_FILES` unreadable files, each with its damaged or missing chunks.
     files: dict[str, set[bytes]] = field(default_factory=dict)
 
@@ -55,32 +55,34 @@ def scrub(
     """
     found = ScrubResult()
     total = repository.store.sizes().chunks
-    after = BEFORE_ALL
-    # A chunk that moves meanwhile goes to the newest pack, which is read last.
-    while locations := repository.store.chunk_positions(after, _LOCATIONS_PER_PAGE):
-        after = locations[-1]
-        for _, _, name, stored in locations:
-            check()
-            try:
-                repository.plain_chunk(name)
-            except LostChunkError:
-                # A chunk that was garbage-collected meanwhile is not damaged.
-                if repository.lost_chunks.is_lost(name):
-                    found.damaged_chunks.append(name)
-            found.chunks += 1
-            found.chunk_bytes += stored
-            if found.chunks % _STEP == 0:
-                progress("chunks", found.chunks, max(total, found.chunks))
-    progress("chunks", found.chunks, max(total, found.chunks))
+    for batch in check_in_order(repository.store):
+        check()
+        found.damaged_chunks += quarantine_indexed(repository.store, batch.damaged)
+        found.chunks += batch.chunks
+        found.chunk_bytes += batch.stored_bytes
+        progress("chunks", found.chunks, max(total, found.chunks))
+    return scrub_trees(repository, found, progress, check)
+
+
+def scrub_trees(
+    repository: Repository,
+    found: ScrubResult | None = None,
+    progress: Progress = ignore_progress,
+    check: Callable[[], None] = lambda: None,
+) -> ScrubResult:
+    """Do the part of `scrub` that follows the chunks, and add its result to ``found``."""
+    found = found or ScrubResult()
     _scrub_nodes(repository, found, progress, check)
-    _find_missing_chunks(repository, found, progress, check)
+    _find_missing_chunks(repository, found, progress, check, MAX_FILES)
+    if found.damaged_chunks and not repository.placement.has_missing_content:  # else expected
+        repository.store.quarantine(found.damaged_chunks)
     return found
 
 
-def find_unreadable_files(repository: Repository) -> dict[str, set[bytes]]:
+def find_unreadable_files(repository: Repository, limit: int) -> dict[str, set[bytes]]:
     """Return `ScrubResult.files` for the damage that is known, without reading file content."""
     result = ScrubResult()
-    _find_missing_chunks(repository, result, ignore_progress, lambda: None)
+    _find_missing_chunks(repository, result, ignore_progress, lambda: None, limit)
     return result.files
 
 
@@ -113,12 +115,17 @@ def _scrub_nodes(
             except CorruptError:
                 # The row is unreadable, unless a concurrent commit has removed it.
                 is_sound = bool(repository.store.missing_nodes([name]))
-            found.damaged_nodes += not is_sound
+            if not is_sound:
+                found.damaged_nodes.append(name)
         progress("nodes", found.nodes, 0)
 
 
 def _find_missing_chunks(
-    repository: Repository, found: ScrubResult, progress: Progress, check: Callable[[], None]
+    repository: Repository,
+    found: ScrubResult,
+    progress: Progress,
+    check: Callable[[], None],
+    max_files: int,
 ) -> None:
     """Find the missing chunks that current files need."""
     lost, start, done = set(found.damaged_chunks), b"", 0
@@ -144,7 +151,7 @@ def _find_missing_chunks(
             for name in needed.keys() - repository.store.chunk_sizes(needed).keys():
                 lost.add(name)
                 for path in map(format_tree_key, needed[name]):
-                    if path in found.files or len(found.files) < MAX_FILES:
+                    if path in found.files or len(found.files) < max_files:
                         found.files.setdefault(path, set()).add(name)
         start, done = items[-1][0] + b"\0", done + len(items)
         progress("files", done, 0)
@@ -168,7 +175,25 @@ def _list_chunks(repository: Repository, data: bytes) -> Iterator[bytes]:
             continue
         try:
             yield from (name for _, name, _ in reader.references(version.content))
-        except LostChunkError as error:
-            yield from error.chunks
+        except LostChunkError:
+            content = version.content
+            yield from _list_around_gaps(reader, content.refs, content.depth, set())
         except CorruptError:
             continue  # `verify` reports invalid chunk lists
+
+
+def _list_around_gaps(
+    reader: FileReader, refs: bytes, depth: int, seen: set[bytes]
+) -> Iterator[bytes]:
+    """Yield all lost pieces of a manifest, and the chunks that its other pieces list."""
+    for name, _ in references(refs):
+        if not depth:
+            yield name
+        elif name not in seen:
+            seen.add(name)
+            try:
+                piece = reader.manifest_piece(name)
+            except LostChunkError:
+                yield name
+            else:
+                yield from _list_around_gaps(reader, piece, depth - 1, seen)

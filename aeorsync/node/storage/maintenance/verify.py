@@ -8,7 +8,7 @@
 4. *Records*: the database must be undamaged (`storage.store.tables`), the feed must have no gap
    and end at the head, and all conflicts must be listed.
 
-A finding names the affected path, if there is one. With ``quarantine``, damaged chunks no longer
+A finding names the affected path, if there is one. With ``record``, damaged chunks no longer
 count as copies, and the node replaces them once it runs. ``repair`` also rebuilds indexes, and
 reindexes chunks that are still in the packs. Without both, nothing is changed. No version is ever
 removed.
@@ -43,12 +43,14 @@ from aeorsync.errors import AeorError, CorruptError, UnavailableError
 from aeorsync.node.storage.commit.tree_retention import COMPLETE_TREES, DAMAGED_TREES
 from aeorsync.node.storage.content.files import FileReader, NonQuarantiningSource
 from aeorsync.node.storage.maintenance.marking import read_stored_node
+from aeorsync.node.storage.maintenance.scrub_round import record_complete_read
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.snapshots.snapshots import RetainedTree, retained_trees
 from aeorsync.node.storage.store.base import Store
 from aeorsync.node.storage.store.checking import check_in_order
 from aeorsync.node.storage.tree.snapshot_records import SNAPSHOTS
 from aeorsync.node.storage.tree.views import NodeCache, View
+from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.redact import format_tree_key
 
@@ -100,13 +102,14 @@ def verify(
     progress: Progress = ignore_progress,
     *,
     repair: bool = False,
-    quarantine: bool = False,
+    record: bool = False,
 ) -> VerificationResult:
     """Verify the whole store. Blocking; takes as long as reading all data twice.
 
     Nothing else may write to the repository meanwhile. Raises `CorruptError` if the database
     itself becomes unreadable.
     """
+    began_ms = SystemClock().now_ms()
     with repository.view() as view:
         run = _VerificationRun(repository, view, progress)
         progress("database", 0, 0)
@@ -116,9 +119,11 @@ def verify(
         run.check_trees()
         run.check_records(metadata_problems)
         result = run.finish(repair=repair)
-        if quarantine and result.count and not repair:
-            with suppress(UnavailableError):  # the disk takes no writes, or its packs are away
+        if record:
+            # The disk may take no writes, its packs may be away, or the database is damaged.
+            with suppress(UnavailableError, CorruptError):
                 run.quarantine_damage()
+                record_complete_read(repository, began_ms)
         return result
 
 

@@ -68,10 +68,13 @@ def find_damaged_chunks(store: Store, ids: Collection[bytes]) -> set[bytes]:
     return damaged
 
 
-def quarantine_indexed(store: Store, suspects: Collection[bytes]) -> None:
-    """Quarantine damaged chunks. One that was garbage-collected meanwhile is not lost."""
-    if suspects:
-        store.quarantine(store.chunk_sizes(suspects).keys())
+def quarantine_indexed(store: Store, suspects: Collection[bytes]) -> set[bytes]:
+    """Quarantine and return damaged chunks. One that was collected meanwhile is not lost."""
+    indexed = set(store.chunk_sizes(suspects)) if suspects else set()
+    if not indexed:
+        return indexed
+    store.quarantine(indexed)
+    return store.missing(indexed)
 
 
 def _drop_from_cache(store: Store, ids: Collection[bytes]) -> None:
