@@ -17,6 +17,7 @@ from aeorsync.config.settings import TargetNode
 from aeorsync.core.plurals import format_count, format_size, join_first
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.wire.protocol import is_supported
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
@@ -254,11 +255,13 @@ def _awaits_acknowledgement(
 ) -> bool:
     """Whether a peer should acknowledge the queried node's changes, but has never done so.
 
-    Its lag is then unknown. An AeorDB peer publishes no version, and never acknowledges.
+    Its lag is then unknown. An AeorDB peer publishes no version, and never acknowledges. Nor does
+    a node that is too old, which the attention list names.
     """
     if connection is None or connection["direction"] == "pull":
         return False
-    return bool(member.get("version")) and member.get("queue_size", 0) is None
+    version = member.get("version") or ""
+    return bool(version) and is_supported(0, version) and member.get("queue_size", 0) is None
 
 
 def _presence_label(member: JsonOf[MemberState], connection: JsonOf[PeerState] | None) -> str:

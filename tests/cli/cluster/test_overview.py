@@ -190,6 +190,11 @@ def test_addresses_that_never_answered_do_not_count_for_a_quorum() -> None:
 UNACKNOWLEDGED = {"version": "0.6.0", "queue_size": None, "lag_ms": None}
 
 
+def test_a_node_that_is_too_old_is_not_taken_to_be_in_its_first_sync() -> None:
+    old = member(2, **UNACKNOWLEDGED | {"version": "0.5.0"})
+    assert "first sync" not in " ".join(render_overview_text([peer(2)], [member(1), old]).split())
+
+
 def test_a_node_that_has_acknowledged_nothing_is_not_in_sync() -> None:
     text = render_overview_text([peer(2, name="beta")], [member(1), member(2, **UNACKNOWLEDGED)])
     assert_mentions(" ".join(text.split()), "beta: has not confirmed", "first sync")
