@@ -29,8 +29,8 @@ class AttentionItem(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         id: Stays the same while the same trouble lasts.
         kind: ``backup``, ``damage``, ``disk``, ``node``, ``replication``, ``certificate``,
-            ``security``, ``policy``, ``network``, ``search``, ``suspension``, ``waiting`` or
-            ``missing``. Readers must accept other values.
+            ``security``, ``policy``, ``network``, ``search``, ``suspension``, ``waiting``,
+            ``missing`` or ``held``. Readers must accept other values.
         text: What happened and what to do, without the command.
         command: A command that helps, quoted for a shell. Empty if there is none.
     """

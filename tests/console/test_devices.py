@@ -16,6 +16,7 @@ from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.node.storage.data_folder import DataFolder
 from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.wire.invitations import Invitee
+from tests.support.api.apps import DESKTOP, FILES
 from tests.support.console.actions import choose_row_action, expect_text, make_key, press
 from tests.support.console.browser import (
     PageErrors,
@@ -373,3 +374,24 @@ def test_an_app_shows_its_last_contact_and_refused_upload(page: Page, node: Node
     expect(card).to_contain_text("Last contact")
     expect(card).to_contain_text("/photos/gone/a.jpg · its folder was missing")
     check_layout(page, "devices-app")
+
+
+def test_a_file_that_is_held_for_a_desktop_app_is_shown_and_released(
+    page: Page, node: NodeProcess
+) -> None:
+    key = add_device(node, "office", "/reports")
+    for name in ("kept.txt", "old.txt"):
+        node.put(f"/reports/{name}", b"a")
+    node.delete("/reports/old.txt")
+    url = f"{FILES}/reports/old.txt"
+    headers = {"user-agent": DESKTOP, "x-oc-mtime": "1700000000"}
+    node.request("PROPFIND", FILES, key, headers=headers)
+    assert node.request("PUT", url, key, content=b"a", headers=headers).status_code == 412
+    navigate(page, "devices")
+    card = page.get_by_role("listitem", name="Held for office")
+    expect(card).to_contain_text("/reports/old.txt")
+    check_layout(page, "devices-held")
+    press(card, "Upload")
+    press(page.get_by_role("dialog"), "Upload")
+    expect(card).to_have_count(0)
+    assert node.request("PUT", url, key, content=b"a", headers=headers).status_code == 201

@@ -42,6 +42,7 @@ OWN = {
     "storage.store.clone_damage:CloneDamage.__init__": "names of records in our own database",
     "folder.ledger.private_key:read_key": "a file beside our own ledger",
     "folder.local_checks.last_synced:read_last_synced": "our own file; reported if it is invalid",
+    "adapters.nextcloud.rollbacks:_read_position": "a file that we wrote in a private directory",
     "setup.redeemed_code:_read_unexpired": "a file that we wrote in a private directory",
     "desktop.alerts:_read_history": "a file that we wrote in a private directory",
     "folder.siblings.handover:_read_records": "a file beside our own ledger",

@@ -66,6 +66,7 @@ def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> 
     known |= {f"/api/console/cluster/{name}" for name in consoles}
     others -= {"PUT /blobs/chunks/{hash}", "DELETE /console/session", "PUT /addresses/mapping"}
     others -= {"PUT /addresses/public", "PUT /auth/password"}
+    others -= {"POST /devices/holds/{key_id}"}  # it skips the paths that are not held
     others -= {"POST /notifications/test"}  # it stores nothing
     others -= {"POST /console/sso", "PUT /console/sso"}  # a provider's code works only once
     others -= {"OPTIONS /dav/{path:path}", f"OPTIONS {APP_FILES}", "PROPFIND /dav/{path:path}"}

@@ -298,6 +298,7 @@ def manage_devices_and_addresses(run: Commands, data: Path) -> None:
         code = node.post("/invitations", path="/notes", may_write=True)["code"]
         run(f"login {node.url} --key {code} --profile device", "logged in")
         [device] = json.loads(run("devices list --json --profile tls"))["items"]
+        run("devices release --profile tls", "holds nothing", Exit.NOT_FOUND)
         run(f"devices revoke {shlex.quote(device['name'])} -y --profile tls")
         run("ls /notes --profile device", code=Exit.NODE_REFUSED)
 

@@ -1,4 +1,4 @@
-"""``aeorsync devices``: lists computers, browsers and apps, and revokes them."""
+"""``aeorsync devices``: lists computers, browsers and apps, revokes them, and releases holds."""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple, cast
@@ -9,6 +9,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.key_names import ambiguous_name_error, is_id_prefix, list_visible_keys
 from aeorsync.cli.commands import Commands, argument, flag, option
+from aeorsync.cli.devices.holds import release_holds
 from aeorsync.cli.devices.revocation import format_access, has_left_access, revoke_device
 from aeorsync.cli.file_client import parse_server_path
 from aeorsync.cli.output.confirm import YesOption, confirm
@@ -95,6 +96,28 @@ def revoke(
         has_ended=device.has_ended,
         as_json=caller.as_json,
     )
+
+
+@devices.command("release")
+def release(
+    name: Annotated[
+        str | None, argument("[NAME]", "App name or id. Needed if several apps have held files.")
+    ] = None,
+    *,
+    folder: Annotated[str, option("--folder PATH", "Release only this folder or file.")] = "/",
+    delete: Annotated[
+        bool, flag("--delete", "Let the app delete its held files, instead of uploading them.")
+    ] = False,
+    yes: YesOption = False,
+    caller: RequestOptions,
+) -> None:
+    """Release the files and shares that this node holds for a Nextcloud desktop app.
+
+    The node holds a file if its upload was refused, or would undo a deletion. It holds the app's
+    deletions in a share that has returned. The command lists these first and asks for
+    confirmation.
+    """
+    release_holds(caller, name, parse_server_path(folder, caller), delete=delete, assume_yes=yes)
 
 
 class _NamedDevice(NamedTuple):

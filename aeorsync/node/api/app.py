@@ -42,6 +42,7 @@ from aeorsync.errors import (
 )
 from aeorsync.node.api import blobs, clones, commits, device_reports, events
 from aeorsync.node.api.accounts import (
+    app_holds,
     device_revocation,
     devices,
     folder_access,
@@ -163,7 +164,7 @@ from aeorsync.wire.protocol import PROTOCOL
 API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
     endpoint
     for module in (
-        *(health, logins, keys, invitations, devices, device_revocation, users),
+        *(health, logins, keys, invitations, devices, device_revocation, app_holds, users),
         *(folder_access, people, shares, passwords),
         *(downloads, uploads, changes, batch, fetch, zip_download),
         *(queries, trash, symlinks, search, summary),

@@ -28,6 +28,7 @@ from msgspec.structs import replace
 
 from aeorsync import __version__
 from aeorsync.config.settings import AuthMode, Exit, Settings
+from aeorsync.config.xdg import app_directory
 from aeorsync.core.auth.rotation import public_node_key, sign_node_key
 from aeorsync.errors import AeorError, CorruptError, StartupError
 from aeorsync.node.adapters.aeordb.peers import AeordbPeers
@@ -312,6 +313,7 @@ async def _start(
         jwt_expiry=settings.jwt_expiry,
         started_ms=wall.now_ms(),
         folder=folder.path,
+        state_folder=_state_folder(),
         sync_stats=sync_stats,
         counters=counters,
         gc_interval=settings.gc_interval,
@@ -438,3 +440,10 @@ def _open_aeordb_peer_book(folder: DataFolder) -> AeordbStateStore:
         return AeordbStateStore(folder.path / FILE_NAME)
     except AeorError as error:
         raise StartupError(error.message, Exit.DATA_UNUSABLE) from error
+
+
+def _state_folder() -> Path | None:
+    try:
+        return app_directory("XDG_STATE_HOME")
+    except StartupError:  # the home folder is not known
+        return None

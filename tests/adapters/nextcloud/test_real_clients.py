@@ -5,9 +5,11 @@ import os
 import random
 import resource
 import shutil
+import sqlite3
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -299,6 +301,24 @@ def restore(node, backup):
     node.start()
 
 
+def roll_back(node, backup):
+    """Restore a node so that its data folder shows no trace of that, like a disk's snapshot."""
+    with closing(sqlite3.connect(backup / "meta.sqlite3")) as db, db:
+        db.execute("DELETE FROM notes WHERE space = 'life' AND name = 'place'")
+    restore(node, backup)
+
+
+def holds(node):
+    apps = node.get("/devices/holds")["items"]
+    return {held["path"]: held["reason"] for app in apps for held in app["paths"]}
+
+
+def release(node, *paths, delete=False):
+    [app] = node.get("/devices/holds")["items"]
+    reply = node.post(f"/devices/holds/{app['id']}", paths=paths, delete=delete)
+    assert len(reply["released"]) == len(paths)
+
+
 def test_an_ended_share_affects_no_other_folder_and_resumes_with_its_unsent_work(node, home):
     home.write("kept.txt", b"kept")
     assert home.sync() == 0
@@ -324,25 +344,27 @@ def test_clearing_out_an_ended_share_deletes_nothing_when_it_is_shared_again(nod
     for _ in range(2):
         home.sync()
         assert (node.paths(), home.files) == (stored, synced)
+    home.write("own.txt", b"an upload shows that the app has finished with the share")
+    assert home.sync() == 0
     (trip / "days/1.txt").unlink()
     assert home.sync() == 0
-    assert node.paths() == stored - {"/bo/trip/days/1.txt"}
+    assert (node.paths(), holds(node)) == (stored - {"/bo/trip/days/1.txt"}, {})
 
 
-@pytest.mark.parametrize("event", ["no-sync", "restore", "interruption"])
+@pytest.mark.parametrize("event", ["no-sync", "restore", "rollback", "interruption"])
 def test_a_cleared_share_deletes_nothing_however_it_returns(node, home, event):
     trip, stored, synced = home.folder / "Shared with me/bo/trip", node.paths(), home.files
-    backup = back_up(node) if event == "restore" else None
+    backup = back_up(node) if event in {"restore", "rollback"} else None
     node.request_json("DELETE", "/auth/shares?path=/bo/trip&person=ada")
     if event != "no-sync":
         home.sync()
     (trip / "plan.txt").unlink()
     shutil.rmtree(trip / "days")
     if backup:
-        restore(node, backup)
+        (restore if event == "restore" else roll_back)(node, backup)
     else:
         node.post("/auth/shares", path="/bo/trip", person="ada", role="edit")
-    if event == "interruption":  # a run that ends after its first request
+    for _ in range(4 if event == "interruption" else 0):  # runs that end after their first request
         body = '<propfind xmlns="DAV:"><prop><data-fingerprint xmlns="http://owncloud.org/ns"/>'
         node.request(
             "PROPFIND",
@@ -351,10 +373,11 @@ def test_a_cleared_share_deletes_nothing_however_it_returns(node, home, event):
             headers={"user-agent": DESKTOP, "depth": "1"},
             content=body + "</prop></propfind>",
         ).raise_for_status()
-    for _ in range(3):
+    for _ in range(2):
         home.sync()
         assert node.paths() == stored
-    assert home.files == synced
+    assert (home.files, holds(node)) == (synced, {"/bo/trip": "returned"})
+    release(node, "/bo/trip")
     (trip / "plan.txt").unlink()
     assert home.sync() == 0
     assert node.paths() == stored - {"/bo/trip/plan.txt"}
@@ -395,6 +418,7 @@ def test_an_ended_share_deletes_nothing_when_it_returns_under_another_name(node,
     for _ in range(2):
         home.sync()
         assert node.paths() == stored
+    release(node, "/bo/norway")
     (shares / "norway/days/1.txt").unlink()
     assert home.sync() == 0
     assert node.paths() == stored - {"/bo/norway/days/1.txt"}
@@ -420,6 +444,7 @@ def test_an_ended_share_that_is_synced_on_its_own_deletes_nothing_when_it_return
         assert work.sync("--path", "/work") == 0  # another folder of the same account
         trip.sync(*options)
         assert (node.paths(), trip.files) == (stored, synced)
+    release(node, "/bo/trip")
     first_day.unlink()
     assert trip.sync(*options) == 0
     assert node.paths() == stored - {"/bo/trip/days/1.txt"}
@@ -445,9 +470,10 @@ def test_a_returning_share_is_protected_in_each_folder_that_syncs_a_part_of_it(
     sync_and_remove_first_files()
     node.post("/auth/shares", path="/bo/trip", person="ada", role="edit")
     sync_and_remove_first_files()
-    for _ in range(2):  # the protection ends after a run that has nothing to do
+    for _ in range(2):
         parts[1].sync("--path", "/Shared with me/bo/trip/maps")
         assert node.paths() == stored
+    release(node, "/bo/trip")
     (parts[1].folder / "1.txt").unlink()
     assert parts[1].sync("--path", "/Shared with me/bo/trip/maps") == 0
     assert node.paths() == stored - {"/bo/trip/maps/1.txt"}
@@ -481,6 +507,7 @@ def test_a_share_that_was_dragged_away_returns_complete_and_current(node, home):
         home.sync()
         assert node.paths() == stored
     assert home.files["Shared with me/bo/trip/plan.txt"] == b"newer"
+    release(node, "/bo/trip")
     (home.folder / "Shared with me/bo/trip/days/1.txt").unlink()
     assert home.sync() == 0
     assert node.paths() == stored - {"/bo/trip/days/1.txt"}
@@ -541,15 +568,80 @@ def test_a_restored_node_gets_the_newer_files_once_its_disk_works_again(node, ho
     assert all(node.read(f"/ada/{path}") == b"new" for path in lost)
 
 
-def test_moving_a_node_brings_back_no_deleted_or_purged_file(node, home):
+def test_a_refused_file_follows_its_folder_and_is_uploaded_after_a_release(node, home):
+    home.write("films/old.txt", b"old")
+    assert home.sync() == 0
+    node.request_json("PUT", "/links/ada/films/new.txt", json={"target": "old.txt"})
+    backup = back_up(node)  # in which a symlink is in the way
+    node.delete("/ada/films/new.txt")
+    home.write("films/new.txt", b"new" * 1000)
+    assert home.sync() == 0
+    restore(node, backup)
+    home.sync()
+    assert (home.sync(), holds(node)["/ada/films/new.txt"]) == (0, "refused")
+    (home.folder / "films").rename(home.folder / "movies")
+    for _ in range(2):
+        home.sync()
+        assert home.files["movies/new.txt"] == b"new" * 1000
+    node.delete("/ada/movies/new.txt")
+    release(node, "/ada/movies/new.txt")
+    assert (home.sync(), node.read("/ada/movies/new.txt")) == (0, b"new" * 1000)
+
+
+@pytest.mark.parametrize("event", ["move", "login"])
+def test_a_new_fingerprint_brings_back_no_deleted_or_purged_file(node, home, event):
+    synced = home.files
+    node.put("/ada/own.txt", b"a version that the app has missed")
     node.delete("/ada/own.txt")
     node.post("/system/purges", path="/bo/trip/days")
     wait_until(lambda: node.paths() == {"/bo/trip/plan.txt"})
-    restore(node, back_up(node))
+    if event == "move":
+        restore(node, back_up(node))
+    else:
+        with node.client(accept(node, None, person="ada", sign_in=True).key) as browser:
+            home.password = approve_app(browser.request)
     home.sync()
-    assert home.sync() == 0
-    assert node.paths() == {"/bo/trip/plan.txt"}
+    assert (home.sync(), node.paths(), home.files) == (0, {"/bo/trip/plan.txt"}, synced)
+    release(node, "/ada/own.txt", "/bo/trip/days/1.txt", delete=True)
+    assert (home.sync(), node.paths()) == (0, {"/bo/trip/plan.txt"})
     assert list(home.files) == ["Shared with me/bo/trip/plan.txt"]
+
+
+def test_a_return_from_another_node_brings_back_no_deleted_file(node, laptop, tmp_path):
+    for name in ("first", "second", "kept"):
+        node.put(f"/ada/{name}", b"x")
+    assert laptop.sync() == 0
+    with node.start_peer(tmp_path / "peer") as peer:
+        wait_until(lambda: peer.request("PROPFIND", FILES, laptop.password).is_success)
+        for name, laptop.node in (("first", peer), ("second", node)):
+            node.delete(f"/ada/{name}")
+            wait_until(lambda: peer.paths() == node.paths())
+            laptop.sync()
+            assert f"/ada/{name}" not in laptop.node.paths()
+    assert node.paths() == {"/ada/kept"}
+
+
+@pytest.mark.parametrize("is_moved", [False, True])
+def test_a_file_that_is_put_back_is_never_deleted(node, home, is_moved):
+    home.write("back.txt", b"back")
+    assert home.sync() == 0
+    node.delete("/ada/back.txt")
+    assert home.sync() == 0
+    if is_moved:
+        restore(node, back_up(node))
+    home.write("back.txt", b"back")
+    for _ in range(2):
+        home.sync()
+        assert home.files["back.txt"] == b"back"
+    if is_moved:
+        release(node, "/ada/back.txt")
+    assert (home.sync(), node.read("/ada/back.txt")) == (0, b"back")
+
+
+def test_an_unsent_edit_outlives_a_deletion(node, home):
+    home.write("own.txt", b"an edit with an older date")
+    node.delete("/ada/own.txt")
+    assert (home.sync(), node.read("/ada/own.txt")) == (0, b"an edit with an older date")
 
 
 def test_a_folder_that_replaces_a_file_is_uploaded(node, home):
@@ -570,24 +662,25 @@ def test_a_file_that_is_moved_away_just_after_its_upload_leaves_the_computer(nod
 @pytest.mark.parametrize("is_snapshot", [False, True], ids=["copy", "rolled-back-disk"])
 def test_a_restored_node_gets_the_newer_files_back(node, laptop, is_snapshot):
     node.put("/ada/old.txt", b"old")
+    assert laptop.sync() == 0
     backup = back_up(node)
     laptop.write("ada/new.txt", b"new")
     assert laptop.sync() == 0
-    if is_snapshot:
-        (backup / "opened").unlink()  # as the manual says
-    restore(node, backup)
+    (roll_back if is_snapshot else restore)(node, backup)
+    node.put("/ada/later.txt", b"a change that reuses the lost position")
     assert laptop.sync() == 0
     assert (laptop.files["ada/new.txt"], node.read("/ada/new.txt")) == (b"new", b"new")
 
 
-def test_a_deletion_still_arrives_after_a_restart(node, laptop):
-    for name in ("gone", "kept"):
+def test_a_restart_causes_no_conflict_copy_hold_or_returned_file(node, laptop):
+    for name in ("edited", "gone", "kept"):
         node.put(f"/ada/{name}", b"x")
     assert laptop.sync() == 0
     node.restart()
+    node.put("/ada/edited", b"edit")
     node.delete("/ada/gone")
     assert laptop.sync() == 0
-    assert list(laptop.files) == ["ada/kept"]
+    assert (laptop.files, holds(node)) == ({"ada/edited": b"edit", "ada/kept": b"x"}, {})
 
 
 def test_a_node_that_has_just_joined_causes_no_deletion(node, laptop, tmp_path):

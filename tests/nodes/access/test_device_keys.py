@@ -8,6 +8,7 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.config.settings import Exit
+from tests.support.api.apps import DESKTOP, FILES
 from tests.support.commands import machines
 from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.command_runner import commands_in_one_process, runner
@@ -266,3 +267,24 @@ def test_a_revocation_never_advises_revoking_the_login_of_another_person(tmp_pat
         admin = machine("admin")
         admin.run("login", node.url, "--key", node.key)
         assert "laptop 2" not in all_output(admin, "devices", "revoke", "laptop", "--yes")
+
+
+def test_the_files_that_are_held_for_a_desktop_app_are_listed_and_released(
+    nas: NodeProcess, admin: Machine
+) -> None:
+    admin.run("devices", "release", code=Exit.NOT_FOUND)
+    key = admin.ask("keys", "create", "office")["key"]
+    headers = {"user-agent": DESKTOP, "x-oc-mtime": "1700000000"}
+
+    def upload(path: str) -> int:
+        return nas.request("PUT", FILES + path, key, content=b"a", headers=headers).status_code
+
+    for path in ("/notes/old.txt", "/photos/old.jpg"):
+        nas.put(path, b"a")
+        nas.delete(path)
+    nas.request("PROPFIND", FILES, key, headers=headers)
+    assert [upload("/notes/old.txt"), upload("/photos/old.jpg")] == [412, 412]
+    assert "/photos/old.jpg" in admin.run("devices", "release", code=Exit.USAGE)
+    admin.run("devices", "release", "office", "--folder", "/notes", "--yes")
+    admin.run("devices", "release", "--delete", "--yes")
+    assert [upload("/notes/old.txt"), upload("/photos/old.jpg")] == [201, 412]

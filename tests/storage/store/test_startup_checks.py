@@ -11,7 +11,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.store.base import PACKS_MISSING_SINCE
-from aeorsync.node.storage.store.startup_checks import CRASHED, NON_VOTING_REASON
+from aeorsync.node.storage.store.startup_checks import CRASHED, NON_VOTING_REASON, ROLLBACK_MARK
 from aeorsync.system import processes
 from tests.storage.stores import pack_files
 from tests.support.storage.repositories import files, get, open_repository, put
@@ -61,6 +61,8 @@ def test_unclean_shutdown_raises_doubt_only_after_a_reboot(
     node.store._lock.release()
     with patch.object(processes, "boot_id", return_value=boot):
         assert reason_for_not_voting(tmp_path) == expected
+    with open_node(tmp_path) as node:
+        assert ROLLBACK_MARK.read(node)
 
 
 def checked_file_contents(folder: Path) -> set[str]:

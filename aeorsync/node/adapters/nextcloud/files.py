@@ -22,10 +22,7 @@ from aeorsync.node.adapters.nextcloud.calls import (
     is_sync_client,
 )
 from aeorsync.node.adapters.nextcloud.contacts import record_contacts
-from aeorsync.node.adapters.nextcloud.desktop_records import (
-    prolong_protection,
-    protect_returning_share,
-)
+from aeorsync.node.adapters.nextcloud.desktop_records import DesktopRecord, protect_returning_share
 from aeorsync.node.adapters.nextcloud.file_ids import format_id
 from aeorsync.node.adapters.nextcloud.layout import Layout
 from aeorsync.node.adapters.nextcloud.listings import RowSerializer, clamp_date, is_private_marker
@@ -213,13 +210,13 @@ async def _protect_shares(call: Call) -> None:
             f"an app cannot delete, move or replace {layout.to_app(path)} as a whole; nothing was "
             "changed. If you have moved it, move it back"
         )
-    is_resumed = is_sync_client(call) and await blocking.run(
-        prolong_protection, call, layout.subtree(requested)
-    )
-    if is_resumed and call.request.method == "MOVE":
-        raise DeniedError(
-            "this share has returned and is still syncing; nothing was moved. Try again later"
-        )
+    if is_sync_client(call) and call.request.method in {"DELETE", "MOVE"}:
+        record = await blocking.run(DesktopRecord, call)
+        if record.resumed_around(requested):
+            raise DeniedError(
+                "this share has returned, so its files are protected; nothing was changed. Once "
+                "it has synced, release it under Devices in the server's console"
+            )
 
 
 def _with_empty_top(call: Call) -> Call:

@@ -32,7 +32,7 @@ from aeorsync.node.adapters.nextcloud.properties import (
     AppProperties,
 )
 from aeorsync.node.api.dav.properties import PropfindRequest
-from aeorsync.node.api.dav.resources import Resource, dav_etag, resource_at
+from aeorsync.node.api.dav.resources import Resource, dav_etag
 from aeorsync.node.api.dav.xml_documents import DAV, XML_DECLARATION, format_element
 from aeorsync.node.api.web.endpoint import Call
 from aeorsync.node.storage.tree.private_folders import is_in_private_store
@@ -251,14 +251,18 @@ class RowSerializer:
                 self._record.start_run(view, self._layout.subtree(self._layout.to_server(folder)))
         if self._call.headers().get(b"depth") == b"0":
             return ""
-        held = set(map(self._layout.to_app, self._record.state.held))
+        state = self._record.state
+        held = set(map(self._layout.to_app, state.held.keys() | state.held_uploads))
         if folder in held:
             raise not_found_error(folder)
+        if _FINGERPRINT not in self._names and state.progress != "unfinished":
+            with locked_record(self._call) as record:
+                record.record_progress("unfinished")
         return "".join(
             format_row(f"{self._href_prefix}{quote(path)}/", _HELD_PROPERTIES.items())
             for path in held.union(*map(paths.ancestors, held))
             if paths.parent(path) == folder
-            and not resource_at(view, self._layout.to_server(path), self._access)
+            and not self._record.is_listed(view, self._layout.to_server(path))
         )
 
     @cached_property

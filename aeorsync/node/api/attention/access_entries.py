@@ -26,6 +26,7 @@ from aeorsync.core.paths import SYSTEM, TreePath, join, parent, to_key
 from aeorsync.core.times import DAY_MS
 from aeorsync.core.versions import Version
 from aeorsync.errors import CorruptError
+from aeorsync.node.api.accounts.app_holds import hold_entries
 from aeorsync.node.api.accounts.key_visibility import manager_of
 from aeorsync.node.api.accounts.suspensions import OwnedGrant, find_owned_grants, find_suspensions
 from aeorsync.node.api.state.node import Caller, Node
@@ -73,7 +74,7 @@ class MissingEntry(NamedTuple):
 
 
 class GrantEntries(NamedTuple):
-    """The entries for the grants that are suspended, and for those whose items are gone."""
+    """The entries for suspended grants and held apps, and for grants whose items are gone."""
 
     suspended: list[AttentionItem]
     missing: list[MissingEntry]
@@ -86,7 +87,7 @@ class GrantEntries(NamedTuple):
 
 def read_grant_entries(node: Node, caller: Caller) -> GrantEntries:
     """Return a caller's entries. Blocking; it reads all keys and shares."""
-    suspended = _list_suspensions(node, caller)
+    suspended = [*_list_suspensions(node, caller), *hold_entries(node, caller)]
     try:
         return GrantEntries(suspended, list(_find_missing_items(node, caller)))
     except CorruptError:  # damage must not hide the other entries, or fail a report

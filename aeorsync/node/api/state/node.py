@@ -185,6 +185,8 @@ class Node:
     started_ms: int  # when the node was ready, in milliseconds since the Unix epoch
     # Data folder, for the free disk space in the health report; None if there is none.
     folder: Path | None = None
+    # A folder for state that must outlast a rollback of the data folder; None if there is none.
+    state_folder: Path | None = None
     limits: Limits = field(default_factory=Limits)
     read_batcher: CallBatcher = field(default_factory=CallBatcher)  # see `run_short_read`
     sign_in_links: SignInLinks = field(default_factory=SignInLinks)

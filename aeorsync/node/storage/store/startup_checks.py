@@ -52,6 +52,8 @@ CATCHING_UP: Final = b"1"
 """The reason of a node that has joined a cluster, or whose peers know changes that it has lost."""
 COPY_MARK: Final = LocalRecord("life", "copy", RAW)
 """The local record of a random value that changes when a data folder turns out to be a copy."""
+ROLLBACK_MARK: Final = LocalRecord("life", "rollback", RAW)
+"""The local record of a random value that changes when the store may have gone back in time."""
 _FILE: Final = "opened"
 _NUMBER: Final = slice(68, 72)
 """Where SQLite keeps ``application_id``."""
@@ -77,7 +79,8 @@ def record_open(store: LocalRecordStore, folder: Path) -> None:
     """Record that a database is open in a folder, and whether it may be an older copy."""
     marker = folder / _FILE
     now = _open_identity(marker)
-    before = _OPEN_IDENTITY.read(store) or now  # new, or last opened by an older version
+    # Without a record, the database is new, or was last opened by an older version.
+    before = _OPEN_IDENTITY.read(store) or _open_identity(marker, is_closed=True)
     with suppress(OSError):
         with suppress(FileNotFoundError):
             files.remove(marker)
@@ -85,11 +88,16 @@ def record_open(store: LocalRecordStore, folder: Path) -> None:
     if before.file != now.file:
         NON_VOTING_REASON.write(store, b"copied")
         COPY_MARK.write(store, randomness.token_bytes(16))
-    elif (
-        not before.is_closed and before.boot != now.boot and NON_VOTING_REASON.read(store) is None
-    ):
-        NON_VOTING_REASON.write(store, CRASHED)
+    elif not before.is_closed:
+        mark_possible_rollback(store)  # a snapshot of a running node looks like this too
+        if before.boot != now.boot and NON_VOTING_REASON.read(store) is None:
+            NON_VOTING_REASON.write(store, CRASHED)
     _OPEN_IDENTITY.write(store, _open_identity(marker))
+
+
+def mark_possible_rollback(store: LocalRecordStore) -> None:
+    """Record that the store may lack changes that it once had."""
+    ROLLBACK_MARK.write(store, randomness.token_bytes(16))
 
 
 def record_clean_close(store: LocalRecordStore, folder: Path) -> None:

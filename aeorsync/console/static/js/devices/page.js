@@ -10,6 +10,7 @@ import { currentSession, isAdministrator, isMember } from "../session.js";
 import { openSignInCodeDialog } from "../sharing/sign-in-code.js";
 import { addressesSection } from "./addresses.js";
 import { clientCard, deviceCard } from "./cards.js";
+import { holdsSection } from "./holds.js";
 import { portMappingSection } from "./port-mapping.js";
 
 export const title = t`Devices`;
@@ -37,6 +38,7 @@ export function show(main, _, signal) {
       [busyButton(addDevice, { class: "primary" }, icon("plus"), t`Add device`)],
       t`Computers, phones, browsers and apps. Revoke any that you have lost.`,
     ),
+    holdsSection(signal),
     devicesArea,
     addresses?.element,
     isAdministrator() && addresses && portMappingSection(signal, addresses.refresh),

@@ -1,0 +1,102 @@
+"""What a node holds for a desktop app is shown to its person, and only proof or they end it."""
+
+import pytest
+
+from aeorsync.node.adapters.nextcloud import upload_records
+from aeorsync.node.storage.store.startup_checks import mark_possible_rollback
+from tests.support.api.apps import DESKTOP, FILES, UPLOADS, App, approve_app
+from tests.support.api.people import sign_in
+
+OLD_DATE = "1700000000"
+WEEKS_MS = 20 * 86_400_000
+
+
+@pytest.fixture
+def desktop(call, ada):
+    return App(call, approve_app(ada), DESKTOP)
+
+
+def holds_of(person):
+    apps = person.json("GET", "/devices/holds")["items"]
+    return {held["path"]: held["reason"] for app in apps for held in app["paths"]}
+
+
+def upload_old_file(desktop, name="old.txt"):
+    return desktop("PUT", f"{FILES}/{name}", b"old", x_oc_mtime=OLD_DATE).status_code
+
+
+@pytest.fixture
+def held_id(call, ada, desktop):
+    """The id of Ada's app, which has tried to upload a file that she had deleted."""
+    ada("PUT", "/files/ada/old.txt", content=b"old").raise_for_status()
+    ada("DELETE", "/files/ada/old.txt").raise_for_status()
+    call.here.wait(1000)
+    desktop.list()
+    assert upload_old_file(desktop) == 412
+    return ada.json("GET", "/devices/holds")["items"][0]["id"]
+
+
+def test_only_its_person_sees_and_releases_a_hold(call, ada, desktop, held_id):
+    bob, url, body = sign_in(call, "bob"), f"/devices/holds/{held_id}", {"paths": ["/ada/old.txt"]}
+    assert (holds_of(ada), holds_of(bob)) == ({"/ada/old.txt": "deleted"}, {})
+    [entry] = ada.json("GET", "/attention")["items"]
+    assert entry["command"] == f"aeorsync devices release {held_id}"
+    assert bob("POST", url, json=body).status_code == 404
+    assert len(ada.json("POST", url, json=body)["released"]) == 1
+    assert ada.json("POST", url, json=body)["released"] == []
+    assert ada.json("GET", "/attention")["items"] == []
+    assert upload_old_file(desktop) == 201
+
+
+def test_a_file_that_the_app_was_to_delete_is_held_again_if_it_is_uploaded(ada, desktop, held_id):
+    ada.json("POST", f"/devices/holds/{held_id}", json={"paths": ["/ada/old.txt"], "delete": True})
+    assert "/old.txt/" not in desktop.list()
+    assert upload_old_file(desktop) == 412
+    assert "/old.txt/" in desktop.list()
+
+
+@pytest.mark.usefixtures("held_id")
+def test_a_hold_ends_when_its_file_is_restored(ada, desktop):
+    ada("PUT", "/files/ada/old.txt", content=b"old").raise_for_status()
+    assert "/old.txt" in desktop.list()
+    assert holds_of(ada) == {}
+
+
+@pytest.mark.parametrize("has_finished", [False, True])
+def test_refused_files_are_protected_until_the_app_has_finished_a_run(call, desktop, has_finished):
+    mark_possible_rollback(call.repository)
+    for _ in range(3):  # each of them may have been interrupted
+        desktop.list()
+        call.here.wait(1000)
+    if has_finished:
+        assert upload_old_file(desktop) == 201
+    call.here.wait(WEEKS_MS)
+    desktop.list()
+    assert upload_old_file(desktop, "missing/lost.txt") == (409 if has_finished else 412)
+    assert ("/missing/" in desktop.list()) != has_finished
+
+
+def test_a_lost_file_that_finds_no_room_is_tried_again_instead_of_held(
+    call, ada, desktop, monkeypatch
+):
+    mark_possible_rollback(call.repository)
+    before = desktop.list()["/"]["data-fingerprint"]
+    monkeypatch.setattr(upload_records, "MAX_BYTES", 1)
+    reply = desktop("MKCOL", f"{UPLOADS}/up", oc_total_length="2", destination=f"{FILES}/film")
+    assert reply.status_code == 412
+    assert desktop.list()["/"]["data-fingerprint"] != before
+    assert holds_of(ada) == {}
+
+
+def test_a_returned_share_stays_protected_through_runs_that_only_list(call, ada, desktop):
+    share = {"path": "/trip", "person": "ada", "role": "edit"}
+    call("PUT", "/files/trip/plan.txt", content=b"plan").raise_for_status()
+    call("POST", "/auth/shares", json=share).raise_for_status()
+    desktop.list()
+    call("DELETE", "/auth/shares?path=/trip&person=ada").raise_for_status()
+    call("POST", "/auth/shares", json=share).raise_for_status()
+    for _ in range(4):
+        desktop.list()
+        call.here.wait(1000)
+    assert desktop("DELETE", f"{FILES}/Shared with me/trip/plan.txt").status_code == 403
+    assert holds_of(ada) == {"/trip": "returned"}
