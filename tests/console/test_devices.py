@@ -141,7 +141,7 @@ def test_device_shows_its_system_last_contact_and_the_state_of_each_folder(
     expect(music).to_contain_text("StoppedThe device's disk is full, read-only or failing.")
     expect(card).to_contain_text("root · macOS · aeorsync 1.2.3")
     expect(card.locator("header time")).to_be_visible()
-    for text in ("Last contact: never", "read only", "Unknown"):
+    for text in ("Added: ", "read only", "Unknown"):
         expect(device_card(page, "tablet")).to_contain_text(text)
     audit_accessibility(page, "devices")
     report(node, laptop, "/music", "stopped", "disk")  # reports expire
@@ -166,6 +166,7 @@ def test_overview_is_green_only_if_every_folder_of_every_device_is_in_sync(
         ("stopped", "silent", "laptop is offline.", "waiting"),
         ("stopped", "finished", "laptop is not syncing now.", "off"),
         ("stopped", "from-a-newer-client", "laptop has stopped syncing.", "bad"),
+        ("in-sync", "conflicts", "laptop has files in conflict.", "waiting"),
         ("in-sync", "", "Everything is in sync.", "good"),
     ):
         report(node, laptop, "/notes", "in-sync")

@@ -121,8 +121,11 @@ def test_a_restore_to_before_the_trash_begins_warns_of_missing_files(
     wait_until(lambda: time.time_ns() // 10**6 > then + 2)
     put(client, f"{folder}/plan", b"second")
     alter_responses(
-        page, "**/versions/restore/**", lambda body: body.update(may_omit_deleted=True)
+        page,
+        "**/versions/restore/**",
+        lambda body: body.update(may_omit_deleted=True, omits_temporary=True),
     )
     navigate(page, f"history{folder}?at={then}")
     expect_text(page, containing("deleted files may stay missing"))
+    expect_text(page, containing("temporary files"))
     page.unroute_all(behavior="wait")  # an event may be refreshing the preview

@@ -21,7 +21,7 @@ const deviceRow = ({ id, name, severity, label, reason, lastContact }) =>
     "li",
     { class: "node" },
     h("a", { class: "grow", href: "#/devices", "data-key": `device ${id}` }, clippedTitle(name), smallText(reason)),
-    h("span", { class: "last" }, t`Last contact: `, pastTime(lastContact)),
+    h("span", { class: "last" }, lastContact !== null && [t`Last contact: `, pastTime(lastContact)]),
     statusBadge(severity, label),
     h("span"),
   );

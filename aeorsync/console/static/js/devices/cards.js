@@ -79,7 +79,8 @@ function card(device, details, action, folderRows) {
         null,
         h("h2", null, displayName(name)),
         smallText(facts.flatMap((fact, index) => [index > 0 && " · ", isolatedText(fact)])),
-        "kind" in device && device.kind !== "computer" && !lastContact ? smallText(t`Added: `, pastTime(device.created_at)) : smallText(t`Last contact: `, pastTime(lastContact)),
+        // Only sync clients and apps report a contact, so a device without one may well be in use.
+        "kind" in device && !lastContact ? smallText(t`Added: `, pastTime(device.created_at)) : smallText(t`Last contact: `, pastTime(lastContact)),
         refusal && smallText(t`Last refused upload: `, pastTime(refusal.refused_at), refusal.path && ` · ${displayName(refusal.path)}`, ` · ${refusal.reason}`),
       ),
       action,

@@ -32,6 +32,9 @@ const ORDINARY_STOPS = new Map(/** @type {[string, StateSummary][]} */ ([
   ["finished", { ...STATES.stopped, severity: "off", describe: (name) => t`${name} is not syncing now` }],
 ]));
 
+/** A folder that has nothing left to sync, but has files in conflict. @type {StateSummary} */
+const IN_CONFLICT = { severity: "waiting", label: t`Conflicts`, describe: (name) => t`${name} has files in conflict` };
+
 /** @type {Severity[]} */
 const MOST_URGENT_FIRST = ["bad", "waiting", "off", "good"];
 
@@ -40,7 +43,7 @@ export const byUrgency = (one, other) => MOST_URGENT_FIRST.indexOf(one.severity)
 
 /** @param {FolderStatus} folder @returns {StateSummary & {reason: string}} */
 export const summarizeFolder = ({ state, cause, reason }) => ({
-  ...((state === "stopped" && ORDINARY_STOPS.get(cause)) || STATES[state] || STATES.unknown),
+  ...((state === "stopped" && ORDINARY_STOPS.get(cause)) || (state === "in-sync" && cause === "conflicts" && IN_CONFLICT) || STATES[state] || STATES.unknown),
   reason: reason && asSentence(displayName(reason)),
 });
 
