@@ -107,3 +107,8 @@ def release_withheld_command(folder: Path, path: str) -> str:
     if mount := find_mount(folder):
         return command_line("mount", "release", "--withheld", mount.directory / path)
     return command_line("sync", "release", "--withheld", folder.absolute() / path)
+
+
+def delete_withheld_command(folder: Path, path: str) -> str:
+    """Return the command that deletes the withheld leftovers at a path in a synced folder."""
+    return command_line("sync", "release", "--delete-withheld", folder.absolute() / path)

@@ -53,6 +53,8 @@ class DeletedPath(msgspec.Struct, frozen=True, omit_defaults=True):
             existing path is listed only in that case.
         versions: The latest 100 retained versions, the latest first.
         private_root: If it was purged, the present or former private folder that the path is in.
+        deleted_at: The latest time at which it can have been deleted, in milliseconds since the
+            Unix epoch. None if a deleted file has no version to compare a local one with.
     """
 
     path: str
@@ -61,6 +63,7 @@ class DeletedPath(msgspec.Struct, frozen=True, omit_defaults=True):
     is_purged: bool = False
     versions: list[DeletedVersion] = []
     private_root: str | None = None
+    deleted_at: int | None = None
 
 
 class TrashReply(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -73,6 +76,9 @@ class TrashReply(msgspec.Struct, frozen=True, omit_defaults=True):
         remaining: The requested ``paths`` that did not fit into this response. Send them again.
         moved: The ``restorable`` paths whose file was moved, and still exists.
         is_joining: Whether this node is in its first sync, so that it may not know a deletion.
+        is_lagging: Whether this node may lack deletions that another node has.
+        forgotten_before: The time before which deletions may have expired, in milliseconds since
+            the Unix epoch.
     """
 
     items: list[DeletedPath]
@@ -80,6 +86,8 @@ class TrashReply(msgspec.Struct, frozen=True, omit_defaults=True):
     remaining: list[str] = []
     moved: list[str] = []
     is_joining: bool = False
+    is_lagging: bool = False
+    forgotten_before: int = 0
 
 
 class DeletedItem(TrashEntry, frozen=True):

@@ -1,7 +1,13 @@
-"""A client without synced state does not restore files that others deleted or renamed."""
+"""Without synced state, a file that one side may have deleted is neither deleted nor copied."""
 
+import os
 import shlex
+import shutil
+import time
+from collections.abc import Callable
+from contextlib import AbstractContextManager, suppress
 from pathlib import Path
+from random import Random
 from unittest.mock import patch
 
 import pytest
@@ -9,13 +15,19 @@ from msgspec.structs import replace
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.auth.api_keys import KeyRule
-from aeorsync.core.delete_limit import DeleteLimit
+from aeorsync.core.hashing import content_hash
 from aeorsync.core.private.layout import MARKER_CONTENT
+from aeorsync.core.times import DAY_S
+from aeorsync.device.folder.guard import holds
 from aeorsync.device.folder.guard.holds import MassDeletionError
 from aeorsync.device.folder.ledger.ledger import Ledger
-from aeorsync.device.folder.model.events import Noted, Planned, PlannedAction, ProblemReason
+from aeorsync.device.folder.local_checks.last_synced import write_last_synced
+from aeorsync.device.folder.model.events import Noted, Outcome, ProblemReason, Side
+from aeorsync.device.folder.model.local import Fingerprint, SyncedState
 from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.model.remote import RemoteScope
 from aeorsync.device.folder.observe import forgeries
+from aeorsync.device.folder.plan import leftover_answers
 from aeorsync.errors import UnavailableError
 from aeorsync.wire.trash import TrashReply, TrashRequest
 from tests.folder.scenarios import (
@@ -32,7 +44,7 @@ from tests.folder.scenarios import (
 )
 from tests.support.cluster.joining import node_in_first_sync
 from tests.support.folders.git import commit, commit_subjects, git
-from tests.support.folders.synced_folders import SyncedFolder, delete_ledger
+from tests.support.folders.synced_folders import SyncedFolder, delete_ledger, delete_leftovers
 from tests.support.messages import assert_mentions
 from tests.support.nodes.hosts import Host
 from tests.support.nodes.processes import NodeProcess
@@ -62,18 +74,93 @@ def delete_and_rename(a: SyncedFolder, b: SyncedFolder) -> None:
 
 
 def stays_deleted(a: SyncedFolder, b: SyncedFolder) -> bool:
+    """Whether the deletions of `delete_and_rename` last if ``b`` deletes what it withholds."""
+    assert {one.why for one in b.sync(DEFAULT).problems} <= {ProblemReason.WITHHELD}
+    delete_leftovers(b)
     assert not b.sync(DEFAULT).problems
     a.sync()
     return a.names == b.names == ["final", "final/x", "keep"]
 
 
+def withheld(outcome: Outcome) -> list[str]:
+    assert {one.why for one in outcome.problems} <= {ProblemReason.WITHHELD}
+    return sorted(one.path for one in outcome.problems)
+
+
+def upload_leftovers(who: SyncedFolder) -> None:
+    with Ledger(who.ledger) as ledger:
+        leftover_answers.upload_leftovers(ledger)
+
+
+def set_date(who: SyncedFolder, path: str, *, days: float) -> None:
+    """Date a file some days after the present."""
+    os.utime(who.path / path, (0, time.time() + days * DAY_S))
+
+
 def test_a_lost_ledger_does_not_undo_deletions_and_renames(a: Person, b: Person) -> None:
     delete_and_rename(a, b)
     delete_ledger(b)
+    before = b.names
+    for _ in range(2):
+        outcome = b.sync()
+        assert withheld(outcome) == ["draft", "empty", "junk", "link", "old"]
+        assert (outcome.uploaded, b.names) == (0, sorted([*before, "final", "final/x"]))
+    assert_mentions(outcome.problems[0].message, "release --withheld", "release --delete-withheld")
     assert stays_deleted(a, b)
-    [notice] = notices(b)
-    assert_mentions(notice.message, "3 more files", "on the server")
-    assert (b.sync().changes, notices(b)) == (0, [])
+
+
+def test_a_file_that_was_put_back_without_a_ledger_is_kept_until_it_is_released(a, b) -> None:
+    create_and_sync(a, b, "keep", "d/contract")
+    b.delete("d")
+    sync(b, a)
+    delete_ledger(b)
+    b.create_files("d/contract")
+    assert withheld(b.sync()) == ["d"]
+    upload_leftovers(b)
+    sync(b, a)
+    assert a.names == b.names == ["d", "d/contract", "keep"]
+
+
+def test_deleting_leftovers_spares_what_was_written_since(a: Person, b: Person) -> None:
+    delete_and_rename(a, b)
+    delete_ledger(b)
+    b.sync()
+    b.write("junk", "edited since")
+    b.create_files("old/new")
+    assert delete_leftovers(b).kept == ["junk", "old"]
+    assert withheld(b.sync()) == ["junk", "old"]
+    assert b.names == ["final", "final/x", "junk", "keep", "old", "old/new"]
+
+
+def test_a_leftover_that_the_server_has_again_is_synced_and_not_deleted(a, b) -> None:
+    delete_and_rename(a, b)
+    delete_ledger(b)
+    b.sync()
+    a.root_request("POST", "/files/restore", json={"path": f"{a.remote}/junk"})
+    b.sync()
+    delete_leftovers(b)
+    sync(b, a)
+    assert a.names == b.names == ["final", "final/x", "junk", "keep"]
+
+
+def test_the_stale_copies_of_an_older_ledger_are_withheld(a: Person, b: Person) -> None:
+    create_and_sync(a, b, "keep")
+    b.create_files("old/stale")
+    with Ledger(b.ledger) as ledger:  # what 0.6.0 has recorded before it deletes such files
+        paths = "old", "old/stale"
+        ledger.record_synced((path, unversioned_state(b, path)) for path in paths)
+        ledger.add_pending(dict.fromkeys(paths, b""))
+        ledger.journal.stale_copies.update(dict.fromkeys(paths, ("/old/stale", "1")))
+    outcome = b.sync()
+    assert (withheld(outcome), outcome.changes) == (["old"], 0)
+    assert delete_leftovers(b).paths == ["old"]
+    assert not b.sync().problems
+
+
+def unversioned_state(who: Person, path: str) -> SyncedState:
+    fingerprint = Fingerprint.from_stat((who.path / path).stat())
+    content = b"" if fingerprint.is_folder else content_hash(path.encode())
+    return SyncedState(fingerprint, fingerprint.mtime_ns, content)
 
 
 @pytest.mark.parametrize("options", [DEFAULT, PUSH, PULL], ids=["both", "push", "pull"])
@@ -85,15 +172,6 @@ def test_a_fresh_start_waits_for_a_node_in_its_first_sync(
     with node_in_first_sync(), pytest.raises(UnavailableError) as raised:
         b.sync(options)
     assert_mentions(str(raised.value), "first sync", "aeorsync cluster remove")
-    assert stays_deleted(a, b)
-
-
-def test_stale_copies_are_not_uploaded_to_a_node_in_its_first_sync(a: Person, b: Person) -> None:
-    delete_and_rename(a, b)
-    delete_ledger(b)
-    b.sync(NO_LOCAL_DELETES)
-    with node_in_first_sync(), pytest.raises(UnavailableError):
-        b.sync(DEFAULT)
     assert stays_deleted(a, b)
 
 
@@ -149,6 +227,7 @@ def test_a_file_that_was_restored_and_deleted_again_stays_deleted(a: Person, b: 
     a.sync()
     b.sync(Options(include=("keep",)))
     b.sync()
+    delete_leftovers(b)
     assert b.names == ["keep"]
 
 
@@ -180,17 +259,21 @@ def test_a_fresh_start_without_access_does_not_undo_deletions_later(a: Person, b
     assert stays_deleted(a, b)
 
 
-def test_edited_and_unknown_files_are_uploaded_after_a_fresh_start(a: Person, b: Person) -> None:
-    create_and_sync(a, b, "keep", "d/edited", "d/same", "d/older")
+def test_only_unknown_paths_and_later_contents_are_uploaded_after_a_fresh_start(a, b) -> None:
+    create_and_sync(a, b, "keep", "d/edited", "d/rewritten", "d/copied", "d/older")
     a.write("d/older", "newer")
     a.sync()
     a.delete("d")
     a.sync()
-    b.write("d/edited", "by b")
-    b.write("d/new", "d/same")
+    for path, days in (("d/edited", -1), ("d/rewritten", 1)):
+        b.write(path, "by b")
+        set_date(b, path, days=days)
+    set_date(b, "d/copied", days=1)
+    b.write("d/new", "d/copied")
     delete_ledger(b)
-    sync(b, a)
-    assert a.texts == b.texts == {"keep": "keep", "d/edited": "by b", "d/new": "d/same"}
+    assert withheld(b.sync()) == ["d/copied", "d/edited", "d/older"]
+    a.sync()
+    assert a.texts == {"keep": "keep", "d/rewritten": "by b", "d/new": "d/copied"}
 
 
 @pytest.mark.parametrize(
@@ -208,57 +291,26 @@ def test_a_deleted_file_that_the_user_puts_back_is_uploaded(
     assert a.names == b.names == ["d", "d/back", "keep"]
 
 
-def test_a_stale_copy_that_the_user_puts_back_is_uploaded(a: Person, b: Person) -> None:
+def test_a_leftover_that_the_user_deletes_and_puts_back_is_uploaded(a: Person, b: Person) -> None:
     delete_and_rename(a, b)
     delete_ledger(b)
+    b.sync()
+    b.delete("junk")
     b.sync()
     b.create_files("junk")
     sync(b, a)
     assert a.read("junk") == "junk"
 
 
-def test_a_dry_run_lists_stale_copies_and_decides_nothing(a: Person, b: Person) -> None:
+def test_a_dry_run_lists_leftovers_and_decides_nothing(a: Person, b: Person) -> None:
     delete_and_rename(a, b)
     delete_ledger(b)
     before = b.names
-    assert b.sync(Options(dry_run=True)).uploaded == 0
-    assert Planned("junk", PlannedAction.DELETE_LOCAL) in b.events
+    outcome = b.sync(Options(dry_run=True))
+    assert (outcome.uploaded, outcome.deleted_local) == (0, 0)
+    assert "junk" in withheld(outcome)
     assert b.names == before
     assert stays_deleted(a, b)
-
-
-# The server has to be able to restore the file
-
-
-@pytest.fixture
-def lose_bytes(monkeypatch: pytest.MonkeyPatch):
-    """Return a function that makes the server report every deleted file as not restorable."""
-    deleted = SyncCalls.deleted_versions
-
-    async def without_bytes(self: SyncCalls, request: TrashRequest) -> TrashReply:
-        return replace(await deleted(self, request), restorable=[])
-
-    return lambda: monkeypatch.setattr(SyncCalls, "deleted_versions", without_bytes)
-
-
-def test_a_file_that_the_server_cannot_restore_is_uploaded(a, b, lose_bytes) -> None:
-    delete_and_rename(a, b)
-    delete_ledger(b)
-    lose_bytes()
-    sync(b, a)
-    assert a.read("old/deep/y") == "old/deep/y"
-    assert are_equal(a, b)
-
-
-def test_a_postponed_deletion_checks_again_that_the_file_is_restorable(a, b, lose_bytes) -> None:
-    delete_and_rename(a, b)
-    delete_ledger(b)
-    crash = patch("aeorsync.device.folder.stages.execute.pull", side_effect=KeyboardInterrupt)
-    with crash, pytest.raises(KeyboardInterrupt):
-        b.sync()
-    lose_bytes()
-    sync(b, a)
-    assert a.read("old/deep/y") == b.read("old/deep/y") == "old/deep/y"
 
 
 def test_an_interrupted_first_pass_does_not_undo_deletions(a: Person, b: Person) -> None:
@@ -274,51 +326,192 @@ def test_an_interrupted_first_pass_does_not_undo_deletions(a: Person, b: Person)
     assert stays_deleted(a, b)
 
 
-# An emptied server
-
-
-@pytest.fixture(params=[2, 30])
-def backup(a: Person, b: Person, request: pytest.FixtureRequest) -> Person:
-    """A copy of a folder that was emptied on the server since."""
-    create_and_sync(a, b, *(f"d/{number}" for number in range(request.param)))
+@pytest.mark.parametrize("options", [DEFAULT, NO_DELETE_LIMIT, PUSH, PULL])
+def test_a_backup_of_an_emptied_server_is_kept_and_can_refill_it(a, b, person, options) -> None:
+    create_and_sync(a, b, *(f"d/{number}" for number in range(30)))
     a.delete("d")
     a.sync()
     delete_ledger(b)
-    return b
+    before = b.names
+    assert b.sync(options).changes == 0
+    upload_leftovers(b)
+    b.sync(DEFAULT if options is PULL else options)
+    assert b.names == sorted(names_on_server(person)) == before
 
 
-def test_a_backup_is_not_wiped_without_asking_and_can_refill_the_server(
-    backup: Person, person: PersonFactory
-) -> None:
-    before = backup.names
-    assert paths_and_reasons(backup.sync(Options(dry_run=True)).problems) == [
-        ("", ProblemReason.HELD)
+# Deletions that the server does not know
+
+
+def server_with(**fields: object) -> AbstractContextManager[object]:
+    """Make the server know no deletion, and give a reason in these fields of its response."""
+    deleted = SyncCalls.deleted_versions
+
+    async def respond(self: SyncCalls, request: TrashRequest) -> TrashReply:
+        return replace(await deleted(self, request), items=[], **fields)
+
+    return patch.object(SyncCalls, "deleted_versions", respond)
+
+
+def expired_trash() -> AbstractContextManager[object]:
+    """Make the server forget all deletions until tomorrow."""
+    return server_with(forgotten_before=int(1000 * (time.time() + DAY_S)))
+
+
+@pytest.mark.parametrize("is_private", [False, True])
+def test_deletions_that_have_expired_are_not_undone(a, b, diary, *, is_private: bool) -> None:
+    if is_private:
+        a, b = diary.add_device(), diary.add_device()
+    delete_and_rename(a, b)
+    delete_ledger(b)
+    b.write("recent", "recent")
+    set_date(b, "recent", days=2)
+    with expired_trash():
+        assert withheld(b.sync()) == ["draft", "junk", "link", "old"]
+    a.sync()
+    assert sorted(filter(lambda name: name != "empty", a.names)) == [
+        *("final", "final/x", "keep", "recent")
     ]
-    for _ in range(2):
-        with pytest.raises(MassDeletionError, match="--direction push"):
-            backup.sync(DEFAULT)
-    backup.sync(PUSH)
-    backup.sync(DEFAULT)
-    assert backup.names == sorted(names_on_server(person)) == before
 
 
-@pytest.mark.parametrize("by_terminal", [True, False])
-def test_a_backup_is_deleted_once_the_user_agrees(backup: Person, *, by_terminal: bool) -> None:
-    with pytest.raises(MassDeletionError) as asked:
-        backup.sync(PULL)
-    backup.sync(Options(confirmed_paths=asked.value.paths) if by_terminal else NO_DELETE_LIMIT)
-    assert backup.names == []
-
-
-def test_the_deletion_limit_counts_all_files_of_a_fresh_start(a: Person, b: Person) -> None:
-    create_and_sync(a, b, *(f"d/{number}" for number in range(12)), *map(str, range(20)))
-    a.delete("d")
-    a.sync()
+def test_deletions_that_a_lagging_node_lacks_are_not_undone(a: Person, b: Person) -> None:
+    delete_and_rename(a, b)
     delete_ledger(b)
-    with pytest.raises(MassDeletionError, match="12 of 32"):
-        b.sync(Options(max_delete=DeleteLimit.parse("5")))
-    b.sync(DEFAULT)
+    with server_with(is_lagging=True):
+        assert withheld(b.sync()) == ["draft", "junk", "link", "old"]
+
+
+@pytest.mark.parametrize("is_private", [False, True])
+def test_old_files_are_uploaded_to_a_folder_that_is_younger_than_the_trash(
+    a: Person, b: Person, diary: PrivateFolderSetup, *, is_private: bool
+) -> None:
+    if is_private:
+        a, b = diary.add_device(), diary.add_device()
+    for who, path in ((a, "shared"), (b, "shared"), (b, "photo")):
+        who.write(path, path)
+        set_date(who, path, days=-1000)
+    a.sync()
+    outcome = b.sync()
+    assert (withheld(outcome), outcome.uploaded) == ([], 1)
+
+
+def test_a_folder_that_is_no_earlier_copy_is_uploaded_to_an_old_or_lagging_server(a, b, c) -> None:
+    a.create_files("photos/a")
+    a.sync()
+    for who, server in ((b, expired_trash()), (c, server_with(is_lagging=True))):
+        who.create_files(f"photos/{who}")
+        with server:
+            outcome = who.sync()
+        assert (withheld(outcome), outcome.uploaded) == ([], 1)
+
+
+def test_old_files_that_the_user_stops_excluding_are_uploaded(a: Person) -> None:
+    a.create_files("keep", "film")
+    a.sync(Options(exclude=("film",)))
+    with expired_trash():
+        assert a.sync().uploaded == 1
+
+
+# Deletions that were not sent
+
+
+def forget(who: Person) -> None:
+    """Do what ``sync forget`` does."""
+    with Ledger(who.ledger) as ledger:
+        write_last_synced(who.path, ledger, None, RemoteScope(who.remote))
+    delete_ledger(who)
+
+
+def carry_back(who: Person) -> Callable[[], object]:
+    """Copy the ledger, let the folder sync on, and return a function that puts the copy back."""
+    copy = shutil.copy(who.ledger, who.ledger.with_name("copy"))
+    who.create_files("later")
+    who.sync()
+    return lambda: shutil.copy(copy, who.ledger)
+
+
+@pytest.mark.parametrize("options", [DEFAULT, NO_DELETE_LIMIT])
+@pytest.mark.parametrize("loss", ["forget", "carried disk"])
+def test_an_unsent_deletion_is_held_when_its_record_is_outdated(a, b, loss, options) -> None:
+    create_and_sync(a, b, "keep", "d/gone", "edited", "renamed")
+    lose_record = carry_back(b) if loss == "carried disk" else lambda: forget(b)
+    b.delete("d", "edited")
+    b.move("renamed", "moved")
+    a.write("edited", "by a")
+    a.sync()
+    lose_record()
+    for _ in range(2):
+        with pytest.raises(MassDeletionError) as held:
+            b.sync(options)
+        assert held.value.paths == {"d/gone"}
+    assert_mentions(held.value.message, "--held remote", "--delete-remote")
+    a.sync()
+    assert ("d/gone" in a.names, "d" in b.names) == (True, False)
+    with Ledger(b.ledger) as ledger:
+        holds.release_deletions(ledger, Side.REMOTE)
+    sync(b, a)
     assert are_equal(a, b)
+    assert {*a.names} - {"later"} == {"edited", "keep", "moved"}
+
+
+def test_files_that_are_deleted_after_forget_are_downloaded(a: Person, b: Person) -> None:
+    create_and_sync(a, b, "keep", "freed")
+    forget(b)
+    b.delete("freed")
+    assert not b.sync().problems
+    assert b.names == ["freed", "keep"]
+
+
+def test_a_download_only_folder_gets_its_missing_files_after_forget(a: Person, b: Person) -> None:
+    create_and_sync(a, b, "keep", "gone")
+    b.delete("gone")
+    forget(b)
+    b.sync(PULL)
+    assert b.names == ["gone", "keep"]
+
+
+def test_a_file_that_was_put_back_on_a_carried_disk_is_not_deleted(a: Person, b: Person) -> None:
+    create_and_sync(a, b, "keep", "contract")
+    restore_ledger = carry_back(b)
+    b.delete("contract")
+    b.sync()
+    b.create_files("contract")
+    set_date(b, "contract", days=1)
+    restore_ledger()
+    assert withheld(b.sync()) == ["contract"]
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_lost_and_outdated_ledgers_neither_remove_nor_return_files(a, b, seed: int) -> None:
+    """Nobody answers a question. Each file has one content, and is deleted or put back by hand."""
+    random, paths = Random(seed), [f"{top}{number}" for top in ("", "d/") for number in range(4)]
+    create_and_sync(a, b, "keep", *paths)
+    copy = shutil.copy(b.ledger, b.ledger.with_name("copy"))
+    deleted, put_back = set[str](), set[str]()  # by the last thing that someone did to the file
+    for _ in range(25):
+        path = random.choice(paths)
+        match random.choice(["delete", "delete", "put back", "drop", "copy", "restore", "sync"]):
+            case "delete" if path in a.names and path not in put_back:
+                a.delete(path)
+                a.sync()
+                deleted.add(path)
+            case "put back" if path not in b.names:
+                b.create_files(path)
+                deleted.remove(path)
+                put_back.add(path)
+            case "drop":
+                delete_ledger(b)
+            case "copy" if b.ledger.exists():
+                shutil.copy(b.ledger, copy)
+            case "restore":
+                delete_ledger(b)
+                shutil.copy(copy, b.ledger)
+        if random.random() < 0.5:
+            with suppress(MassDeletionError):
+                b.sync()
+            a.sync()
+            assert {*paths} - deleted <= {*b.names}
+            assert {*paths} - deleted - put_back <= {*a.names}
+            assert deleted.isdisjoint(a.names)
 
 
 # Ignored and purged files
@@ -331,16 +524,28 @@ def test_a_stale_ignore_file_does_not_release_what_it_ignored(a, b, person) -> N
     a.move("shop", "store")
     a.sync()
     delete_ledger(b)
-    assert ("shop/.env", ProblemReason.WITHHELD) in paths_and_reasons(b.sync().problems)
+    b.sync()
+    assert delete_leftovers(b).kept == ["shop"]
+    upload_leftovers(b)
+    assert withheld(b.sync()) == ["shop/.env"]
     assert b.read("shop/.env") == "shop/.env"
     assert not any(name.endswith(".env") for name in names_on_server(person))
 
 
-@pytest.mark.parametrize("is_edited", [True, False])
-def test_a_purged_file_does_not_return_without_notice(a, b, *, is_edited: bool) -> None:
+@pytest.mark.parametrize("purged", ["d", "d/secret"])
+def test_a_purged_file_is_withheld_whatever_its_date(a: Person, b: Person, purged: str) -> None:
+    create_and_sync(a, b, "keep", "d/secret")
+    a.root_request("POST", "/system/purges", json={"path": f"{a.remote}/{purged}"})
+    set_date(b, "d/secret", days=1)
+    delete_ledger(b)
+    outcome = b.sync()
+    assert (withheld(outcome), outcome.uploaded, notices(b)) == ([purged], 0, [])
+
+
+def test_an_edit_of_a_purged_file_does_not_return_without_notice(a: Person, b: Person) -> None:
     create_and_sync(a, b, "keep", "secret")
     a.root_request("POST", "/system/purges", json={"path": f"{a.remote}/secret"})
-    b.write("secret", "edited") if is_edited else delete_ledger(b)
+    b.write("secret", "edited")
     b.sync()
     [notice] = notices(b)
     assert (notice.path, "was purged" in notice.message) == ("secret", True)
@@ -387,6 +592,7 @@ def test_a_deleted_repository_does_not_return_as_its_index(
     if order == "lost ledger":
         delete_ledger(b)
     sync(*((b, a) if order == "index first" else (a, b)), a, b)
+    delete_leftovers(b)
     assert a.names == b.names == ["keep"]
 
 
@@ -416,6 +622,7 @@ def test_a_deleted_branch_stays_deleted_and_its_objects_stay(a: Person, b: Perso
     a.sync()
     delete_ledger(b)
     b.sync()
+    delete_leftovers(b)
     assert git(b.path, "branch --format=%(refname:short)").split() == ["main", "mine"]
     assert commit_subjects(b.path, "mine") == ["two", "one"]
 
@@ -449,8 +656,6 @@ def test_a_node_cannot_pass_off_a_private_file_as_deleted(diary: PrivateFolderSe
     delete_ledger(home)
     home.sync()
     assert home.names == ["dropped", "keep"]
-    with Ledger(home.ledger) as ledger:
-        assert not ledger.journal.stale_copies
 
 
 @pytest.mark.parametrize("is_name_reused", [False, True])
@@ -463,6 +668,5 @@ def test_a_copy_of_a_folder_that_was_itself_moved_is_not_deleted_unasked(
     a.root_request("PATCH", f"/files{a.remote}", json={"to": f"{a.remote}-moved"})
     if is_name_reused:
         a.root_request("PUT", f"/files{a.remote}/next", content=b"next")
-    with pytest.raises(MassDeletionError):
-        a.sync(DEFAULT)
-    assert a.names == ["x", "y"]
+    assert withheld(a.sync(DEFAULT)) == ["x", "y"]
+    assert {"x", "y"} <= {*a.names}

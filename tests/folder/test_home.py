@@ -16,7 +16,7 @@ from aeorsync.core.delete_limit import DeleteLimit
 from aeorsync.device.folder.disk.root import SafeRoot
 from aeorsync.device.folder.guard.holds import MassDeletionError, release_deletions
 from aeorsync.device.folder.ledger.ledger import Ledger
-from aeorsync.device.folder.model.events import Noted, Side
+from aeorsync.device.folder.model.events import Noted, ProblemReason, Side
 from aeorsync.device.folder.model.options import Options
 from aeorsync.errors import ConflictError, UnavailableError
 from tests.folder.scenarios import (
@@ -30,7 +30,7 @@ from tests.folder.scenarios import (
     wait_for_content,
     watching_all,
 )
-from tests.support.folders.synced_folders import delete_ledger
+from tests.support.folders.synced_folders import delete_ledger, delete_leftovers
 from tests.support.messages import assert_mentions
 from tests.support.nodes.processes import NodeProcess
 from tests.support.timing.loops import until
@@ -306,6 +306,15 @@ def test_a_recipient_who_missed_the_rename_of_a_share_is_asked_only_about_change
         assert synced_files(bo) == ["own/x"]
 
 
+def assert_user_is_asked(who: Person, options: Options, *, has_ledger: bool) -> None:
+    """Assert that a sync holds deletions, or withholds the files if it has no record of them."""
+    if has_ledger:
+        with pytest.raises(MassDeletionError):
+            who.sync(options)
+    else:
+        assert {one.why for one in who.sync(options).problems} == {ProblemReason.WITHHELD}
+
+
 @pytest.mark.parametrize("has_ledger", [True, False])
 def test_an_owner_keeps_files_that_a_member_moves_out_of_her_sight(
     ada: Person, bo: Person, photos: list[str], *, has_ledger: bool
@@ -316,19 +325,19 @@ def test_an_owner_keeps_files_that_a_member_moves_out_of_her_sight(
     for number, path in enumerate(photos):
         bo.move(f"{SHARED}{ada.remote}/{path}", f"own/{number}")
     assert bo.sync().moved == len(photos)
-    with pytest.raises(MassDeletionError):
-        ada.sync(Options())
+    assert_user_is_asked(ada, Options(), has_ledger=has_ledger)
     assert sorted(ada.texts) == sorted(photos + TRIP)
 
 
-def test_a_recipient_without_a_ledger_follows_what_the_owner_moved_out_of_a_share(
+def test_a_recipient_without_a_ledger_does_not_return_what_the_owner_moved_out_of_a_share(
     ada: Person, bo: Person, photos: list[str]
 ) -> None:
     bo.sync()
     for number, path in enumerate(photos):
         move_on_server(ada, path, f"Trip/{number}")
     delete_ledger(bo)
-    bo.sync(Options(home=True, delete_local=False))  # the deletions outlast a pass
+    assert bo.sync().uploaded == 0
+    delete_leftovers(bo)
     assert synced_files(bo) == ["own/x"]
 
 
@@ -344,8 +353,7 @@ def test_a_recipient_keeps_files_that_were_encrypted_and_then_moved(
     ada.sync()
     for number, path in enumerate(photos):
         move_on_server(ada, path, f"{number}.locked")
-    with pytest.raises(MassDeletionError):
-        bo.sync()
+    assert_user_is_asked(bo, bo.options, has_ledger=has_ledger)
     assert len(bo.texts) == len(photos) + 1
 
 
@@ -379,8 +387,7 @@ def test_a_recipient_keeps_files_that_may_be_lost_after_they_left_a_share(
         ada.delete("Archive")
         ada.sync()
     limit = DeleteLimit.parse("40%" if "strict" in fate else "50%")
-    with pytest.raises(MassDeletionError):
-        bo.sync(Options(home=True, max_delete=limit))
+    assert_user_is_asked(bo, Options(home=True, max_delete=limit), has_ledger=has_ledger)
     assert len(bo.texts) == len(photos) + 1
 
 

@@ -27,6 +27,7 @@ from aeorsync.system import files
 from aeorsync.system.linux import files as linux_files
 from aeorsync.system.linux import mounts
 from tests.folder.scenarios import PULL, PUSH, Person, PersonFactory, create_and_sync, sync
+from tests.support.folders.synced_folders import delete_leftovers
 from tests.support.nodes.hosts import Host
 from tests.support.timing.clock import FastForwardClock
 
@@ -96,6 +97,7 @@ def test_a_folder_restored_from_backup_deletes_and_reverts_nothing(
     sync(b, a)
     restore_snapshot(tmp_path / "snapshot", a)
     sync(a, b, a)
+    assert delete_leftovers(a).paths == ["gone"]
     assert a.texts == b.texts == {"old": "old 2", "older": "older 3", "new": "new", "same": "same"}
 
 
@@ -239,7 +241,7 @@ def test_reverting_to_older_content_is_an_edit_on_any_computer_that_syncs_the_di
     assert a.texts == b.texts == {"x": "1"}
 
 
-def test_remote_deletions_apply_to_a_disk_that_another_computer_synced(
+def test_remote_deletions_are_not_undone_by_a_disk_that_another_computer_synced(
     a: Person, at_work: Person, b: Person
 ) -> None:
     create_and_sync(b, a, "x")
@@ -248,6 +250,7 @@ def test_remote_deletions_apply_to_a_disk_that_another_computer_synced(
     sync(b, at_work)
     b.delete("x")
     sync(b, a, b)
+    assert delete_leftovers(a).paths == ["x"]
     assert a.texts == b.texts == {}
 
 

@@ -360,9 +360,9 @@ def test_a_mac_without_records_does_not_restore_deleted_files_with_decomposed_na
     a.sync()
     before = a.names
     delete_ledger(b)
-    assert not sync_on(MACOS, b).problems
+    assert [one.why for one in sync_on(MACOS, b).problems] == [ProblemReason.WITHHELD]
     a.sync()
-    assert a.names == b.names == before
+    assert a.names == before
 
 
 @pytest.mark.parametrize("inside", ["", "/plan"], ids=["file", "directory"])

@@ -42,6 +42,7 @@ from tests.folder.scenarios import (
     watching_all,
 )
 from tests.support.folders import slices
+from tests.support.folders.synced_folders import delete_leftovers
 from tests.support.seeded import seeded_bytes
 from tests.support.timing.loops import until
 
@@ -144,6 +145,7 @@ def test_an_old_copy_learns_of_deletions_and_edits_and_keeps_its_own_work(
     a.sync()
     b.sync(Options())
     a.sync()
+    assert delete_leftovers(b).paths == ["a/1/1.jpg"]
     expected = {*PHOTOS, "edited by a", "one side", "the other", "only on b"}
     expected -= {"a/1/1.jpg", "a/2/2.jpg", "b/3/3.jpg"}
     assert a.all_contents == b.all_contents == sorted(expected)

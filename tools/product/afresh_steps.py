@@ -1,6 +1,7 @@
 """Steps that make a client lose its synced state.
 
-`syncing` then checks that the next sync does not restore files that others have deleted.
+`syncing` then checks that the next sync does not restore files that others have deleted, and
+answers the client's question about them.
 """
 
 from collections.abc import Callable
@@ -16,7 +17,12 @@ from tools.product.world import World
 def forget(world: World, laptop: Laptop) -> None:
     if laptop.is_paused:
         return
+    disk = laptop.tree().tree
+    missing = {version for version in laptop.removed if version[1] not in disk}
+    vacated = [(source, None) for source, _ in laptop.pending]
     _start_afresh(world, laptop, lambda: laptop.account.require("sync", "forget", laptop.root))
+    if missing:  # the command leaves a list of the unsent deletions
+        laptop.removed, laptop.pending, laptop.synced_at = missing, vacated, -1
 
 
 def lose_ledger(world: World, laptop: Laptop) -> None:

@@ -13,7 +13,6 @@ THERE: Final = "on the server"
 _COUNTED: Final = re.compile(
     r"(\d+) of \d+ files were deleted .*? so they are kept (locally|on the server)"
 )
-_COUNTED_AFRESH: Final = re.compile(r"(\d+) of \d+ files in this folder were deleted or moved")
 
 
 def vanished(before: Seen, after: Seen) -> set[Placed]:
@@ -103,7 +102,7 @@ def require_kept(message: str, sides: dict[str, tuple[Seen, Seen]]) -> None:
     ``sides`` has each side's tree while the guard holds, and a tree that lacks the counted files:
     that of the other side, or that of the same side after the confirmation.
     """
-    counted = _COUNTED.findall(message) + [(one, HERE) for one in _COUNTED_AFRESH.findall(message)]
+    counted = _COUNTED.findall(message)
     if not counted:
         raise InvariantError("truth", "the guard does not say what it holds", message)
     for count, side in counted:

@@ -382,7 +382,7 @@ class Laptop:
         return "sync", "release", self.root
 
     def release_all(self) -> None:
-        """Release the held deletions of each side, or those of a fresh start, which has none."""
+        """Release the held deletions of each side, or the hold of the whole folder."""
         sides = [[f"--delete-{one['side']}"] for one in self.status()["held"]]
         for options in sides or [[]]:
             self.account.run(*self.release_command(), *options)

@@ -13,7 +13,6 @@ from tools.product import guard
 from tools.product.checks import moved_into_denial, require_refusal, require_versions
 from tools.product.frozen import frozen_versions
 from tools.product.guard import HERE, THERE
-from tools.product.history_steps import recoverable
 from tools.product.laptop import HELD, IN_SYNC, PAUSED, PROBLEMS, Laptop
 from tools.product.merges import await_merges
 from tools.product.model import (
@@ -24,14 +23,13 @@ from tools.product.model import (
     versions_in,
 )
 from tools.product.scripts import DENIED, TOP, is_within, touches
-from tools.product.world import World, changed_paths
+from tools.product.world import WITHHELD, World, changed_paths
 
 _WATCH_TIMEOUT_S: Final = 60
 _CONFIRMATION_TIMEOUT_S: Final = 5 * POLL_INTERVAL_S
 _PROBLEMS_LAST_S: Final = 3
 """A watching client that reports problems for this long has finished what it can do."""
-_PURGED: Final = "purged on the server"
-_REFILLING: Final = "files again that were deleted on the server"
+_DELETE_WITHHELD: Final = "--delete-withheld"
 
 
 class SyncOutcome(Enum):
@@ -131,6 +129,8 @@ def _judge(
     laptop.set_asleep(is_asleep=False)
     _drop_deselected_deletions(laptop)
     outcome = run(world, laptop)
+    if outcome is SyncOutcome.INCOMPLETE and _decide_leftovers(world, laptop):
+        outcome = run(world, laptop)
     if await_merges(world):
         outcome = run(world, laptop)
 
@@ -151,7 +151,8 @@ def _judge(
         raise InvariantError("no loss", "a sync destroyed a local file", detail)
     frozen_before, frozen = (frozen_versions(laptop, one) for one in (server_before, server))
     require_versions(world, "a sync changed a deselected subfolder", frozen, frozen_before)
-    touched |= _announced_uploads(world, laptop, on_server - versions_in(server_before))
+    touched |= laptop.chosen
+    touched |= _hidden_by_denial(world, laptop, on_server - versions_in(server_before))
     if laptop.is_ahead:
         _require_no_rollback(world, laptop, disk_before, server_before)
         touched |= hashes_of(versions_in(disk_before))  # it may pass on what the node has missed
@@ -179,6 +180,24 @@ def _judge(
     laptop.was_held &= is_partial
     world.cover(laptop.route, changed | changed_paths(disk_before, disk))
     return outcome
+
+
+def _decide_leftovers(world: World, laptop: Laptop) -> bool:
+    """Answer as an owner who knows what others have deleted. Return whether the client asked."""
+    problems = laptop.status()["problems"]
+    tops = [one["path"].strip("/") for one in problems if _DELETE_WITHHELD in one["message"]]
+    wanted = laptop.unsent.union(*map(versions_in, world.trees.values()))
+    disk = laptop.tree()
+    for top in tops:
+        versions = versions_in(disk, top)
+        unwanted = {path for _, path in versions - wanted} if versions & wanted else {top}
+        for path in sorted(unwanted):
+            laptop.account.run("sync", "release", _DELETE_WITHHELD, laptop.folder / path)
+        if versions & wanted:
+            laptop.account.run("sync", "release", "--withheld", laptop.folder / top)
+        laptop.chosen |= hashes_of(versions & wanted)
+    world.questions[WITHHELD] += bool(tops)
+    return bool(tops)
 
 
 def _drop_deselected_deletions(laptop: Laptop) -> None:
@@ -229,21 +248,13 @@ def _require_no_rollback(world: World, laptop: Laptop, disk: Seen, server: Seen)
         raise InvariantError("no loss", "a lagging node rolled back a laptop", detail)
 
 
-def _announced_uploads(world: World, laptop: Laptop, created: set[Placed]) -> set[str]:
-    """Return the contents that a client without records has reported as uploaded again.
-
-    The manual states both cases ("Starting afresh"): purged files, which the server cannot
-    recognize, and ``--direction push`` into a server that has lost most files. It also states that
-    a file returns silently if no reachable node has its bytes, or if a denial hides its history.
-    """
-    output = laptop.output() if laptop.is_afresh else ""
-    lacks_bytes = laptop.is_afresh and world.site.is_placed and world.site.is_cut
-    if _REFILLING not in output and not lacks_bytes:
-        purged = created - recoverable(world, created) if _PURGED in output else set()
-        is_limited_afresh = laptop.is_afresh and laptop.is_limited
-        created = purged | (moved_into_denial(world, created) if is_limited_afresh else set())
-    world.model.uploaded_again(laptop.syncable(created))
-    return hashes_of(created)
+def _hidden_by_denial(world: World, laptop: Laptop, created: set[Placed]) -> set[str]:
+    """Return the contents that return because a client without records may not see their move."""
+    if not (laptop.is_afresh and laptop.is_limited):
+        return set()
+    hidden = moved_into_denial(world, created)
+    world.model.uploaded_again(laptop.syncable(hidden))
+    return hashes_of(hidden)
 
 
 def _require_no_return(world: World, laptop: Laptop, before: Seen, touched: set[str]) -> None:
@@ -340,6 +351,8 @@ def _run_once(world: World, laptop: Laptop, *, is_repeated: bool = False) -> Syn
         guard.require_kept(message, {HERE: (disk, server), THERE: (server, disk)})
         if not laptop.confirms:
             return SyncOutcome.HELD
+        if "--held remote" in message and laptop.is_afresh:  # no limit confirms these
+            laptop.release_all()
         done = laptop.sync_once(is_confirmed=True)
         if done.returncode in IN_SYNC:
             after = laptop.tree(), world.site.tree(laptop.node)

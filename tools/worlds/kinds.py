@@ -384,14 +384,9 @@ def _go_on_with(world: World, me: Person, home: Path) -> Path:
     """Sync the folder with other records. Return the previous home, which may have moved.
 
     These do not tell what somebody did in it since the last pass, and what they had in front of
-    them then. So what was deleted or replaced and not sent yet may be back. On the first pass with
-    new ones, so may be what others have deleted.
+    them then. So what was deleted or replaced and not sent yet may be back.
     """
     _forget_unsent_changes(world, me)
-    if not any(home.iterdir()):
-        only_here = me.shown() - world.servers.shown(TOP)
-        ended = {version.place for version in world.truth.versions if version.end}
-        world.truth.contested.update(path for _, path in ended & only_here)
     previous, me.home = me.home, home
     world.sync(me)
     return previous

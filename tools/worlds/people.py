@@ -221,7 +221,38 @@ class Person:
     # Their client
 
     def sync(self, *words: str) -> int:
-        """One pass of ``aeorsync sync``; returns its exit code."""
+        """Run ``aeorsync sync``, and again after answering its questions; return its exit code."""
+        events = self._sync_once(*words)
+        if self._decide_missing(events):
+            events = self._sync_once(*words)
+        if self._decide_leftovers(events):
+            self._sync_once(*words)
+        return self.code
+
+    def _decide_missing(self, events: list[dict[str, Any]]) -> bool:
+        """Confirm the held deletions of an outdated record if they were meant, or undo them."""
+        if not any("--held remote" in str(event) for event in events):
+            return False
+        missing = self.servers.shown(TOP, self.node) - self.shown()
+        if any(one.place in missing and self.name in one.seen for one in self.truth.alive):
+            self.run("restore", str(self.folder), "--held", "remote", "--key", self.key, "--yes")
+        else:
+            self.run("sync", "release", str(self.folder), "--delete-remote")
+        return True
+
+    def _decide_leftovers(self, events: list[dict[str, Any]]) -> bool:
+        """Delete the withheld files that somebody has ended, and upload the others."""
+        asked = (one for one in events if one.get("event") == "problem")
+        tops = [one["path"] for one in asked if "--delete-withheld" in one["message"]]
+        alive = {one.place for one in self.truth.alive}
+        for top in tops:
+            wanted = {one for one in self._below(top) if (self.read(one), one) in alive}
+            for path in sorted({*self._below(top)} - wanted) if wanted else [top]:
+                self.run("sync", "release", "--delete-withheld", str(self.at(path)))
+            self.run("sync", "release", "--withheld", str(self.at(top)))
+        return bool(tops)
+
+    def _sync_once(self, *words: str) -> list[dict[str, Any]]:
         url = self.servers.addresses.url(self.node) + self.top
         flags = [*self.flags, *words, "--key", self.key, "--json"]
         with ExitStack() as stack:
@@ -235,7 +266,7 @@ class Person:
         does = " ".join(["syncs", *self.flags, *words])
         self.tell(f"{self.name} {does}: {_summary(self.code, events)}")
         self.truth.saw(self.name, self.shown(), self.servers.shown(TOP, self.node))
-        return self.code
+        return events
 
     def forget(self) -> None:
         """Follow the advice of a client that stopped: begin anew."""

@@ -7,6 +7,7 @@
     aeorsync sync resume [LOCAL]                            ends a pause
     aeorsync sync release LOCAL [--delete-local|-remote]    allows deletions that are held
     aeorsync sync release --withheld PATH                   allows uploads that are withheld
+    aeorsync sync release --delete-withheld PATH            deletes files that others deleted
     aeorsync sync release LOCAL --keep-path|--follow-path   chooses a path after a move
     aeorsync sync forget LOCAL                              ends the sync of a folder
 
@@ -141,6 +142,10 @@ def sync(  # noqa: PLR0913  # one parameter a flag
     withheld: Annotated[
         bool, flag("--withheld", "With release: upload files that are withheld.")
     ] = False,
+    delete_withheld: Annotated[
+        bool,
+        flag("--delete-withheld", "With release: delete withheld files that others have deleted."),
+    ] = False,
     config: Annotated[
         str | None, option("-c --config FILE", "With --all: the file that lists the folders.")
     ] = None,
@@ -165,7 +170,9 @@ def sync(  # noqa: PLR0913  # one parameter a flag
     first replaces files that a node has forged.
 
     aeorsync sync release --withheld PATH allows the upload of files at or below PATH that someone
-    else would have exposed, by removing their ignore rule or by moving a folder.
+    else would have exposed, by removing their ignore rule or by moving a folder. A folder without
+    sync state also withholds files that may have been deleted on the server. To delete those
+    instead, use --delete-withheld.
 
     aeorsync sync release LOCAL with --keep-path or --follow-path decides where syncing continues
     if the remote folder was moved and a new one has taken its name.
@@ -185,8 +192,9 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         keep_path=keep_path,
     )
     subcommand = None
+    is_about_withheld = withheld or delete_withheld
     if not all_:
-        subcommand = _find_subcommand(local, remote, flags, withheld=withheld)
+        subcommand = _find_subcommand(local, remote, flags, withheld=is_about_withheld)
     if subcommand is not None:
         others = {"--watch": watch, "--dry-run": dry_run, "--quiet": quiet}
         reject_incompatible_flags(
@@ -196,11 +204,9 @@ def sync(  # noqa: PLR0913  # one parameter a flag
     if duration is not None and subcommand != _PAUSE:
         raise UsageError("--for is only for aeorsync sync pause; nothing was done")
     if withheld:
-        if subcommand != _RELEASE:
-            raise UsageError("--withheld is only for aeorsync sync release; nothing was done")
-        from aeorsync.cli.sync.release_withheld import release_withheld  # noqa: PLC0415  # ledger
-
-        release_withheld(remote, as_json=as_json)
+        reject_incompatible_flags("--withheld", {"--delete-withheld": delete_withheld})
+    if is_about_withheld:
+        _decide_withheld(subcommand, remote, deletes=delete_withheld, as_json=as_json)
         return
     if subcommand == _RELEASE:
         _release(remote, flags, as_json=as_json)
@@ -239,6 +245,19 @@ def _find_subcommand(
             raise UsageError(f"{text}. To sync a folder of that name: ./{local}")
     _reject_misspelt_subcommand(local, remote)
     return None
+
+
+def _decide_withheld(
+    subcommand: str | None, path: str | None, *, deletes: bool, as_json: bool
+) -> None:
+    if subcommand != _RELEASE:
+        name = "--delete-withheld" if deletes else "--withheld"
+        raise UsageError(f"{name} is only for aeorsync sync release; nothing was done")
+    from aeorsync.cli.sync import release_withheld  # noqa: PLC0415  # loads the ledger
+
+    if deletes:
+        raise typer.Exit(release_withheld.delete_withheld(path, as_json=as_json))
+    release_withheld.release_withheld(path, as_json=as_json)
 
 
 def _run_subcommand(name: str, folder: str | None, duration: str | None, *, as_json: bool) -> None:

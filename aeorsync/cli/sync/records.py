@@ -22,6 +22,7 @@ from aeorsync.device.folder.ledger import heartbeat
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.ledger.private_key import read_key
 from aeorsync.device.folder.ledger.registry import FolderRecord, StatusRecord
+from aeorsync.device.folder.local_checks.last_synced import write_last_synced
 from aeorsync.device.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.device.folder.model.events import ProblemReason, Side
 from aeorsync.device.service.folder_list import list_unstarted_folders, user_pauses
@@ -51,9 +52,8 @@ def forget_folder(text: str | None, *, as_json: bool) -> None:
         f"forgot {_format_sync_pair(stored)}\n"
         "All local and remote files are unchanged, and the server may not have all local\n"
         "ones. If the two are synced again, they are compared from scratch. A file that\n"
-        "differs becomes a conflict, unless the server keeps it as an older version. An\n"
-        "unchanged file that was deleted on the server is deleted locally too, if the\n"
-        "server can restore it."
+        "differs becomes a conflict, unless the server keeps it as an older version. A\n"
+        "file that only one side has deleted waits for your decision."
     )
     if is_watched:
         print(  # noqa: T201
@@ -66,7 +66,7 @@ def forget_folder(text: str | None, *, as_json: bool) -> None:
             print(put_commands_on_own_lines(redact(advice)))  # noqa: T201
     for problem in stored.problems:
         if problem.why == ProblemReason.WITHHELD.value:
-            text = "is no longer withheld: ignore or move it, or the next sync uploads it"
+            text = "is no longer withheld: ignore or move it, or the next sync may upload it"
             print(f"Warning: {redact(problem.path)} {text}")  # noqa: T201
     if stored.is_private and private_marker.is_marked(Path(stored.local)):
         unmark = command_line("private", "unmark", stored.local)
@@ -94,12 +94,11 @@ def forget_record(record: FolderRecord, stored: StatusRecord) -> None:
 
 
 def _leave_last_synced(record: FolderRecord, stored: StatusRecord) -> None:
-    """Leave the synced state of a private folder in it, in case its key was renewed."""
+    """Leave the unsent deletions in a folder, and the synced state in a private one."""
     # A damaged record or a missing folder must not keep the user from forgetting it.
     with suppress(AeorError, OSError):
-        if (key := read_key(record.folder)) is not None and record.has_ledger:
-            from aeorsync.device.folder.local_checks.last_synced import write_last_synced  # noqa: PLC0415  # ciphers
-
+        if record.has_ledger:
+            key = read_key(record.folder)
             with Ledger(record.ledger, read_only=True) as ledger:
                 write_last_synced(Path(stored.local), ledger, key, stored.scope)
 

@@ -1,32 +1,72 @@
-"""``aeorsync sync release --withheld``: allows the upload of withheld files."""
+"""``aeorsync sync release --withheld`` and ``--delete-withheld``: decide about withheld files."""
 
 import json
 from collections.abc import Iterable
 from pathlib import Path
+from typing import Final
 
 from aeorsync.cli.commands import UsageError
+from aeorsync.cli.printing import print_warning
 from aeorsync.cli.sync.records import describe_release_time
 from aeorsync.config.folders import parse_local
-from aeorsync.config.values import RawValue
+from aeorsync.config.values import Exit, RawValue
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.ledger.registry import FolderRecord, StatusRecord
 from aeorsync.device.folder.model import local
-from aeorsync.device.folder.plan import withheld
+from aeorsync.device.folder.plan import leftover_answers, withheld
 from aeorsync.device.service.user_records import user_registry
 from aeorsync.runtime.redact import redact
+
+_ADVICE: Final = "aeorsync sync status lists the withheld paths"
 
 
 def release_withheld(text: str | None, *, as_json: bool) -> None:
     """Release what is withheld at or below a local path."""
-    advice = "aeorsync sync status lists the withheld paths"
+    release_withheld_in(*_find_folders(text), _ADVICE, as_json=as_json)
+
+
+def delete_withheld(text: str | None, *, as_json: bool) -> int:
+    """Delete the withheld leftovers at or below a local path. Return the exit code."""
+    path, folders = _find_folders(text)
+    deleted, kept = list[str](), list[str]()
+    for root, record, _ in folders:
+        if record.has_ledger:
+            with Ledger(record.ledger) as ledger:
+                inner = "/".join(path.relative_to(root).parts)
+                result = leftover_answers.delete_leftovers(root, ledger, inner)
+            deleted += (str(root / one) for one in result.paths)
+            kept += (str(root / one) for one in result.kept)
+    if not (deleted or kept):
+        raise UsageError(
+            f"nothing at or below {redact(str(path))} is withheld because the server may have"
+            f" deleted it, so nothing was changed; {_ADVICE}"
+        )
+    if as_json:
+        fields = {"local": str(path), "count": len(deleted), "paths": deleted, "kept": kept}
+        print(json.dumps({"deleted": fields}))  # noqa: T201 - this line is the product
+    else:
+        for one in deleted:
+            print(f"deleted {redact(one)}")  # noqa: T201
+        warn_of_kept(kept)
+    return Exit.PROBLEMS if kept else Exit.OK
+
+
+def warn_of_kept(paths: Iterable[str | Path]) -> None:
+    """Name the leftovers that were not deleted."""
+    for path in paths:
+        print_warning(
+            f"{redact(str(path))} was changed or holds other files, so it stays withheld. Check"
+            " it, and delete it yourself."
+        )
+
+
+def _find_folders(text: str | None) -> tuple[Path, list[tuple[Path, FolderRecord, StatusRecord]]]:
+    """Return a local path, and the synced folders that contain it, each with its root."""
     if text is None:
-        raise UsageError(f"specify the path to release; {advice}")
+        raise UsageError(f"specify the path to release; {_ADVICE}")
     registry = user_registry()
     path = registry.recorded_spelling(parse_local(RawValue(text, "PATH")))
-    folders = [
-        (Path(stored.local), record, stored) for record, stored in registry.containing(path)
-    ]
-    release_withheld_in(path, folders, advice, as_json=as_json)
+    return path, [(Path(one.local), record, one) for record, one in registry.containing(path)]
 
 
 def release_withheld_in(

@@ -40,7 +40,7 @@ from aeorsync.device.folder.disk import directory_ids, temp_names
 from aeorsync.device.folder.disk.temp_cleanup import clean_temp_files, delete_obsolete_partials
 from aeorsync.device.folder.download.renamed import reassign_partials
 from aeorsync.device.folder.download.respelling import apply_case_renames, find_unblocked_twins
-from aeorsync.device.folder.guard import stale_copies
+from aeorsync.device.folder.guard import leftovers
 from aeorsync.device.folder.guard.deletion_guard import DeletionGuard
 from aeorsync.device.folder.guard.holds import MassDeletionError
 from aeorsync.device.folder.ledger import deselected
@@ -166,7 +166,7 @@ class SyncPass:
             backlog.dropped = dict(backlog.left)
         # Only now is it known whether the key could sync nothing at all.
         if backlog.fresh_start is not None:
-            stale_copies.repeat_if_refused(self._context, backlog.fresh_start)
+            leftovers.repeat_if_refused(self._context, backlog.fresh_start)
         backlog.clear()
 
     def _unreported_among(self, paths: set[str]) -> set[str]:
@@ -512,10 +512,8 @@ class SyncPass:
     def _clean_up(self, verified: VerifiedChanges, planned: planning.PlanResult) -> None:
         """Remove what the plan made obsolete, and schedule what it unblocked. Blocking."""
         pair, context, scanned = self._pair, self._context, self._scan_scope.paths
-        if self._ledger.journal.stale_copies:
-            stale_copies.report_removed(context)
         if verified.fresh_start is not None and not pair.backlog.is_in_use:
-            stale_copies.repeat_if_refused(context, verified.fresh_start)
+            leftovers.repeat_if_refused(context, verified.fresh_start)
         self._remove_stale_temps(verified.local.scan.temp_files, planned.skipped)
         self._rescan_kept_folders(planned.plan)
         if failed := pair.problem_paths | context.stats.problems.keys():

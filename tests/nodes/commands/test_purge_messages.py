@@ -1,7 +1,6 @@
 """Messages from ``purge`` and a fresh sync are true, and their recommended commands work."""
 
 import shlex
-import shutil
 from pathlib import Path
 
 import pytest
@@ -93,51 +92,18 @@ def test_a_purge_is_incomplete_if_the_file_is_back_meanwhile(run, client, top, m
 def test_the_notice_of_a_returning_purged_file_says_how_to_remove_it(run, sync, client, top):
     client.purge(f"{top}/notes")
     assert client.purges()["items"][0]["path"] == f"{top}/notes"
-    run("sync", "forget", "home")
+    Path("home/notes").write_text("edited")
     run(*recommended(sync(), "purge"), "--yes")
     sync()
     assert not Path("home/notes").exists()
 
 
-def test_a_purged_old_version_does_not_return_as_a_conflict_without_notice(run, sync, client, top):
+def test_a_purged_old_version_does_not_return_as_a_conflict(run, sync, client, top):
     client.put(f"{top}/notes", b"newer")
     run("purge", f"{top}/notes", "--old-versions", "--yes")
     run("sync", "forget", "home")
-    said = sync(code=Exit.CONFLICTS)
-    assert "note notes: it was purged" in said
-    run("conflicts", "resolve", f"{top}/notes", "--pick", "winner")
-    run(*recommended(said, "purge"), "--yes")
-    assert client.read(f"{top}/notes") == b"newer"
+    assert "--delete-withheld" in sync(code=Exit.PROBLEMS)
+    run("sync", "release", "--delete-withheld", "home")
+    sync()
+    assert Path("home/notes").read_bytes() == client.read(f"{top}/notes") == b"newer"
     assert client.purge(top, old_versions=True, dry_run=True)["contents"] == 0
-
-
-@pytest.mark.usefixtures("sync")
-@pytest.mark.parametrize("is_parent_renamed", [False, True])
-def test_the_notice_of_a_stale_copy_says_how_to_restore_it(
-    run, client, node, top, *, is_parent_renamed
-):
-    client.put(f"{top}/notes", b"newer")
-    client.delete(f"{top}/notes")
-    run("sync", "forget", "home")
-    if is_parent_renamed:
-        client.move(top, f"{top}-new")
-    done = run("sync", "home", f"{node.url}{top}{'-new' * is_parent_renamed}")
-    assert not Path("home/notes").exists()
-    run(*recommended(done.stdout + done.stderr, "restore"))
-    assert client.read(f"{top}/notes") == b"clean"
-
-
-def test_both_commands_that_an_emptied_server_recommends_work(run, sync, client, node, top):
-    shutil.copytree("home", "second")
-    client.delete(top, recursive=True)
-    run("sync", "forget", "home")
-    said = " ".join(sync(code=Exit.MASS_DELETION).split())
-    assert "--direction push" in said
-    second = "sync", "second", f"{node.url}{top}"
-    stopped = run(*second, code=Exit.MASS_DELETION)
-    run(*recommended(stopped.stdout + stopped.stderr, "sync"))
-    run(*second)
-    assert not Path("second/notes").exists()
-    sync("--direction", "push")
-    run("sync", "status")
-    assert client.read(f"{top}/notes") == b"clean"

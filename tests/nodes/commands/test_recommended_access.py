@@ -169,7 +169,7 @@ def test_a_used_console_link_is_replaced_by_the_recommended_command(
     sign_in(*find_recommended_command(sign_in("console").json()["error"], "console"))
 
 
-def test_stale_copies_are_deleted_after_the_recommended_release(
+def test_leftovers_are_deleted_by_the_recommended_command(
     run: Run, node: NodeProcess, plain: str
 ) -> None:
     sync = "sync", "my taxes", node.url + quote(plain), "--max-delete", "1"
@@ -179,9 +179,33 @@ def test_stale_copies_are_deleted_after_the_recommended_release(
     run("sync", "forget", "my taxes")
     for name in "abc":
         node.delete(f"{plain}/{name}")
-    run(*advice(run(*sync, code=Exit.MASS_DELETION), "sync release"))
+    run(*advice(run(*sync, code=Exit.PROBLEMS), "sync release --delete-withheld"))
+    assert not Path("my taxes/a").exists()
+    Path("my taxes/b").write_text("edited since")
+    kept = run("sync", "release", "--delete-withheld", "my taxes", code=Exit.PROBLEMS)
+    assert b"stays withheld" in b" ".join(kept.stderr.split())
+    run("sync", "release", "--withheld", "my taxes")
     run(*sync)
-    assert [file.name for file in Path("my taxes").glob("[!.]*")] == ["return"]
+    assert sorted(file.name for file in Path("my taxes").glob("[!.]*")) == ["b", "return"]
+    assert node.read(f"{plain}/b") == b"edited since"
+    run("sync", "release", "--delete-withheld", "my taxes", code=Exit.USAGE)
+
+
+@pytest.mark.parametrize("answer", ["restore", "sync release"])
+def test_a_deletion_from_before_forget_is_decided_by_the_recommended_commands(
+    run: Run, node: NodeProcess, plain: str, answer: str
+) -> None:
+    sync = "sync", "my taxes", node.url + quote(plain)
+    node.put(f"{plain}/old/a")
+    run(*sync)
+    shutil.rmtree("my taxes/old")
+    run("sync", "forget", "my taxes")
+    confirmation = ["--yes"] if answer == "restore" else []
+    run(*advice(run(*sync, code=Exit.MASS_DELETION), answer), *confirmation)
+    run(*sync)
+    is_restored = answer == "restore"
+    assert Path("my taxes/old/a").exists() == is_restored
+    assert (node.read(f"{plain}/old/a") is not None) == is_restored
 
 
 def test_a_file_is_copied_out_of_a_private_folder_by_the_recommended_commands(

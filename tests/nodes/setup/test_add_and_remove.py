@@ -11,6 +11,8 @@ import pytest
 from aeorsync.config.settings import Exit
 from tests.support.commands.command_runner import commands_in_one_process, runner
 from tests.support.commands.machines import SYSTEMCTL, Machine, Make, machine
+from tests.support.commands.processes import COMMAND
+from tests.support.commands.terminal import Terminal
 from tests.support.messages import assert_mentions
 from tests.support.nodes.processes import NodeProcess, wait_until
 
@@ -64,6 +66,24 @@ def test_nested_paths_are_synced_once_until_remove_also_after_a_rename(
     (laptop.home / "Work/plan.txt").unlink()
     laptop.run("sync", "--all")
     assert places(laptop) == ["All/Job"]
+
+
+@pytest.mark.real_processes
+@pytest.mark.parametrize("answer", ["upload", "delete", "later"])
+def test_add_asks_about_files_that_the_server_has_deleted(
+    laptop: Machine, server: NodeProcess, answer: str
+) -> None:
+    work = laptop.home / "Work"
+    work.mkdir()
+    (work / "plan.txt").write_bytes(b"plan")
+    server.delete("/Bo/Work/plan.txt")
+    with Terminal([*COMMAND, "add", str(work), "--no-service"], laptop.environment) as terminal:
+        terminal.await_text("decide later?")
+        terminal.type(f"{answer}\n")
+        assert terminal.await_end() == 0
+    assert (work / "plan.txt").exists() == (answer != "delete")
+    assert (server.read("/Bo/Work/plan.txt") is not None) == (answer == "upload")
+    laptop.run("sync", "status", code=Exit.PROBLEMS if answer == "later" else Exit.OK)
 
 
 @pytest.mark.real_processes

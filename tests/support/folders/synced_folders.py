@@ -8,12 +8,14 @@ from pathlib import Path
 
 from aeorsync import AsyncClient
 from aeorsync.client.call import RETRY_TIMEOUT_S
+from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.model.events import (
     Event,
     Outcome,
 )
 from aeorsync.device.folder.model.options import Options
 from aeorsync.device.folder.pair import ScanScope
+from aeorsync.device.folder.plan import leftover_answers
 from aeorsync.device.folder.session import FolderSync
 from aeorsync.device.folder.status import Status
 from tests.support.nodes.processes import NodeProcess
@@ -267,6 +269,12 @@ class RandomEditModel:
 
     def _log_action(self, who: SyncedFolder, text: str) -> None:
         self.log.append(f"{self.people.index(who)} {text}")
+
+
+def delete_leftovers(who: SyncedFolder) -> leftover_answers.DeletedLeftovers:
+    """Do what ``sync release --delete-withheld`` does."""
+    with Ledger(who.ledger) as ledger:
+        return leftover_answers.delete_leftovers(who.path, ledger)
 
 
 def delete_ledger(who: SyncedFolder) -> None:

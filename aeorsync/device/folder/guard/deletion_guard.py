@@ -324,6 +324,7 @@ class DeletionGuard:
             settled = state.held.waiting.intersection(self._context.stats.synced_paths)
             routine |= settled - self._ledger.synced_states(settled).keys()
         earlier = recent.deletions(side, young_since_ms=self._now_ms - _YOUNG_DELETION_WINDOW_MS)
+        is_uncertain = state.summary is not None and state.summary.is_uncertain
         owners = self._find_owners(deleted.keys() | paths_of(earlier), regenerable, state.total)
         return SideFacts(
             planned=[
@@ -333,6 +334,7 @@ class DeletionGuard:
             routine=routine,
             owners=owners,
             over_share_limit=state.over_share_limit,
+            uncertain=state.held.waiting if is_uncertain else set(),
             earlier=[deletion for deletion in earlier if deletion.path not in deleted],
             held=state.held,
             unchecked=unchecked,

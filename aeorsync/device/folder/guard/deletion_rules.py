@@ -14,6 +14,7 @@ The remaining deletions share one result (`judge`), again from the first row tha
     --------                                                    ------
     all confirmed at the terminal                               confirmed
     over the limit: in all, for one owner, or in a share        held
+    in part uncertain (`unsent_deletions`)                      held
     on a side that has a hold, and the limit is unchanged       held
     in a watching client                                        counted
     on a side that has a hold, or over the previous limit       confirmed: the user raised it
@@ -69,6 +70,7 @@ class SideFacts(msgspec.Struct, frozen=True, kw_only=True):
         earlier: The deletions of earlier passes that still count.
         unchecked: The held paths that the pass has not examined, so they may still be missing.
         over_share_limit: The deletions that would remove most of a share (`share_deletions`).
+        uncertain: The deletions that need the user's decision at any limit.
     """
 
     planned: list[RecentDeletion] = []
@@ -78,6 +80,7 @@ class SideFacts(msgspec.Struct, frozen=True, kw_only=True):
     held: HeldPaths = HeldPaths()
     unchecked: AbstractSet[str] = frozenset()
     over_share_limit: AbstractSet[str] = frozenset()
+    uncertain: AbstractSet[str] = frozenset()
     confirmed_elsewhere: AbstractSet[str] = frozenset()
 
 
@@ -116,9 +119,10 @@ def decide(facts: SideFacts, limits: Limits) -> Decision:
     # If held files have turned out not to count, the limit alone decides about the others.
     is_recounted = not hold.paths.isdisjoint(facts.routine | elsewhere)
     exceeded_since = _exceeded_since(count, facts.owners, limits.current, limits.burst_ms)
+    always_held = facts.over_share_limit | facts.uncertain
     verdict = judge(
         is_confirmed=paths <= limits.confirmed_paths,
-        is_over_limit=exceeded_since is not None or bool(paths & facts.over_share_limit),
+        is_over_limit=exceeded_since is not None or not paths.isdisjoint(always_held),
         has_hold=bool(held) or not (is_recounted or hold.waiting.isdisjoint(paths)),
         is_same_limit=limits.current == limits.previous and not limits.current.is_unlimited,
         is_watching=limits.is_watching,

@@ -173,14 +173,20 @@ def restore_command(root: Path, hold: Hold) -> str:
         if hold.side is Side.REMOTE:
             return folder_command("restore", root)
         return mount.server_command(["restore"], hold.directory, "--at", at)
-    if hold.directory.partition("/")[0] in {"", SHARED_NAME} and (root / SHARED_NAME).exists():
-        # Returning to a time would miss the shares, or undo other people's edits in them.
+    may_have_shares = hold.directory.partition("/")[0] in {"", SHARED_NAME}
+    if hold.is_uncertain or (may_have_shares and (root / SHARED_NAME).exists()):
+        # Returning to a time would miss the shares, or undo other people's edits.
         return command_line("restore", root / hold.directory, "--held", hold.side.value)
     return command_line("restore", root / hold.directory, "--at", at)
 
 
 def format_summary(hold: Hold) -> str:
     """Return one sentence that says what is held on a side."""
+    if hold.is_uncertain:
+        return (
+            f"{hold.count} of {hold.total} files were deleted locally, according to an earlier"
+            " sync state. That may be outdated, so they are kept on the server."
+        )
     earlier = f", in addition to {hold.earlier} earlier" if hold.earlier else ""
     extent = f"over the limit of {hold.limit}"
     if hold.empties_share:

@@ -19,6 +19,8 @@ MOVING_RECORDS: Final = (
     "found_in_shares",
     "invalid_moves",
     "left_behind",
+    "leftovers",
+    "missing",
     "open_versions",
     "share_deletions",
     "stale_copies",

@@ -67,6 +67,13 @@ class ItemRecords:
         text = "SELECT 1 FROM items WHERE created IS NOT reported AND created IS NOT NULL LIMIT 1"
         return bool(self._file.select(text))
 
+    def folder_created_ms(self) -> int:
+        """Return when the synced path or else its oldest item was created; 0 if unknown."""
+        text = (
+            "SELECT reported FROM items WHERE reported > 0 ORDER BY path != '', reported LIMIT 1"
+        )
+        return next((created for (created,) in self._file.select(text)), 0)
+
     def paths(self) -> list[str]:
         """Return all paths that have an identity."""
         return self._file.select_column("SELECT path FROM items")

@@ -11,9 +11,9 @@ records are left alone.
 
 A write takes effect immediately, or with the enclosing transaction. All records are read together
 and cached, because the folder's lock excludes other clients. Only ``aeorsync sync release``
-(`held`, `folder_hold`, `forged`, `has_new_releases`, `withheld`, `needs_rescan`) and a client that
-is identifying its cluster (`cluster`) write while another client runs. That client detects it with
-`LedgerFile.detect_external_writes`.
+(`held`, `folder_hold`, `forged`, `has_new_releases`, `withheld`, `leftovers`, `needs_rescan`) and
+a client that is identifying its cluster (`cluster`) write while another client runs. That client
+detects it with `LedgerFile.detect_external_writes`.
 
 Blocking and thread-safe.
 """
@@ -325,6 +325,8 @@ class Hold(msgspec.Struct, frozen=True, kw_only=True):
         is_restored: Whether the server has undone changes that came with these deletions.
         empties_share: Whether they exceed the limit of a share (`guard.share_deletions`).
         is_one_owner: Whether they exceed the limit only among the files of one owner.
+        is_uncertain: Whether they are held at any limit, because only an outdated record shows
+            them (`guard.unsent_deletions`).
     """
 
     side: Side
@@ -337,6 +339,7 @@ class Hold(msgspec.Struct, frozen=True, kw_only=True):
     is_restored: bool = False
     empties_share: bool = False
     is_one_owner: bool = False
+    is_uncertain: bool = False
 
 
 class OpenVersion(msgspec.Struct, frozen=True):
@@ -476,8 +479,8 @@ class Journal:
     delete_limit = NamedRecord("limit", TEXT_CODEC)
     """The `DeleteLimit` of the last pass. Raising it for a single run counts as a confirmation."""
     fresh_start = NamedRecord("fresh-start", NUMBER_CODEC)
-    """Set until a full pass has searched for `guard.stale_copies`. The value is 0, or the time in
-    milliseconds since the Unix epoch after which a written file is not a stale copy."""
+    """Set until a full pass has searched for `guard.leftovers`. The value is 0, or the time in
+    milliseconds since the Unix epoch after which a written file is not a leftover."""
     knows_permissions = NamedRecord("permissions", FLAG_CODEC)
     """Whether the listing has started that fills in permissions missing from older ledgers."""
     knows_exclusions = NamedRecord("places", FLAG_CODEC)
@@ -571,7 +574,11 @@ class Journal:
         self.deselected = PathRecords(texts, "deselected", TEXT_CODEC)
         """The current paths of moved deselected directories, each with its pattern."""
         self.stale_copies = PathRecords(texts, "stale", json_codec(tuple[str, str]))
-        """Stale copies that are not deleted yet, with the server's path and version of each."""
+        """Leftovers that release 0.6.0 was about to delete (`local_checks.state_reset`)."""
+        self.leftovers = PathRecords(texts, "leftover", json_codec(tuple[int, int]))
+        """Entries that may have been deleted on the server, with size and modification time."""
+        self.missing = PathRecords(texts, "missing", TEXT_CODEC)
+        """Missing paths that an outdated record had synced (`guard.unsent_deletions`)."""
         self.open_versions = PathRecords(texts, "open", json_codec(OpenVersion))
         """Replaced versions that a program may still have open (`saves.bases`)."""
         self.tombstones = Tombstones(file, texts)

@@ -7,15 +7,22 @@ A record covers everything at and below its path that has no synced state. It ha
     the path was ignored, and its rule has gone        `plan.withheld`         no
     its place on the server may have other readers     `plan.unsent`           yes
     a new home came with it in "Shared with me"        `plan.found_in_shares`  yes
-    the folder that it came from did not upload it     `siblings.handover`        yes
+    the folder that it came from did not upload it     `siblings.handover`     yes
+    it may have been deleted on the server             `guard.leftovers`       no
 
 The first cause stays, even if another one applies later.
+
+`Journal.leftovers` lists each entry of the last kind, so that the user can delete exactly these.
+A listed entry that is not withheld yet is a *suspect*: the ledger knew that the server had deleted
+it, but has dropped its synced state. The fresh start that follows decides about it.
 """
 
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model import local
+from aeorsync.device.folder.model.local import Fingerprint
 
 _UNKNOWN_PARENT_ID: Final = 0
 
@@ -50,14 +57,56 @@ def add_left_behind(ledger: Ledger, paths: Iterable[str]) -> None:
         ledger.journal.left_behind.update(dict.fromkeys(added, True))
 
 
+def add_suspects(ledger: Ledger, fingerprints: Mapping[str, Fingerprint]) -> None:
+    """Drop the synced state of entries that the server has deleted, and list them."""
+    with ledger.transaction():
+        ledger.forget(fingerprints)
+        ledger.journal.leftovers.update(
+            {path: (one.size, one.mtime_ns) for path, one in fingerprints.items()}
+        )
+
+
+def find_suspects(ledger: Ledger) -> set[str]:
+    """Return the listed entries that are not withheld."""
+    withheld = ledger.journal.withheld.all().keys()
+    return {path for path in ledger.journal.leftovers.all() if not local.is_within(path, withheld)}
+
+
+def add_leftovers(ledger: Ledger, fingerprints: Mapping[str, Fingerprint]) -> None:
+    """Withhold entries that may have been deleted on the server, and drop the other suspects."""
+    with ledger.transaction():
+        add_suspects(ledger, fingerprints)
+        outermost = (path for path in fingerprints if local.parent(path) not in fingerprints)
+        add_missing(ledger, outermost)
+        ledger.journal.leftovers.remove(find_suspects(ledger))
+
+
+def find_leftovers(ledger: Ledger) -> list[str]:
+    """Return the paths that are withheld only because they may have been deleted."""
+    journal = ledger.journal
+    return [
+        path
+        for path in journal.withheld.all()
+        if path in journal.leftovers and path not in journal.found_in_shares
+    ]
+
+
 def remove(ledger: Ledger, paths: Iterable[str]) -> None:
     """Stop withholding paths."""
-    ended = list(paths)
-    ledger.journal.withheld.remove(ended)
-    ledger.journal.left_behind.remove(ended)
-    ledger.journal.found_in_shares.remove(ended)
+    journal, ended = ledger.journal, set(paths)
+    if not ended:
+        return
+    with ledger.transaction():
+        journal.withheld.remove(ended)
+        journal.left_behind.remove(ended)
+        journal.found_in_shares.remove(ended)
+        inside = (path for path in find_suspects(ledger) if local.is_within(path, ended))
+        journal.leftovers.remove(ended.union(inside))
 
 
 def find_once_ignored(ledger: Ledger) -> set[str]:
     """Return the paths that are withheld because they used to be ignored."""
-    return ledger.journal.withheld.all().keys() - ledger.journal.left_behind.all()
+    journal = ledger.journal
+    return (
+        journal.withheld.all().keys() - journal.left_behind.all() - journal.leftovers.all().keys()
+    )

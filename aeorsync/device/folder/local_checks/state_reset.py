@@ -7,13 +7,14 @@
       computer has synced the folder
     syncing of local deletions was enabled       paths deleted locally in the meantime
     syncing of remote deletions was enabled      paths deleted remotely in the meantime
+    the client was upgraded from 0.6.0           the leftovers that it had yet to delete
 
 A path without synced state is never deleted. It is copied from the side that has it. But a local
 file may be older than the remote one, as in an old copy that is synced for the first time, or on a
 disk that another computer also syncs. The server recognizes its earlier versions by content
-(`adopt_outdated_files`), and its current state then wins. After the folder or ledger was restored,
-this also applies to files that others have deleted and to leftover copies of resolved conflicts.
-After any other fresh start, `guard.stale_copies` finds the files that others have deleted.
+(`adopt_outdated_files`), and its current state then wins. This also applies to the copies of
+resolved conflicts. `guard.leftovers` withholds the files that others have deleted, and
+`guard.unsent_deletions` holds those that are missing from a folder that is newer than its ledger.
 
 A rollback is detected by the *generation*. The folder and the ledger both store it, and it is
 incremented in both after every pass that has synced something:
@@ -44,6 +45,7 @@ from aeorsync.device.folder.disk import identity, temp_names
 from aeorsync.device.folder.disk.directory import Directory
 from aeorsync.device.folder.disk.file_content import read_files
 from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.ledger import deselected, withheld_paths
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.model import local, remote
 from aeorsync.device.folder.model.events import ProblemReason
@@ -72,11 +74,13 @@ class ResetReasons(msgspec.Struct, frozen=True):
     Attributes:
         local_deletes_enabled: Whether local deletions are synced now, but were not before.
         remote_deletes_enabled: Whether remote deletions are synced now, but were not before.
+        has_stale_copies: Whether the ledger has `Journal.stale_copies`.
     """
 
     age: RelativeAge = RelativeAge.SAME
     local_deletes_enabled: bool = False
     remote_deletes_enabled: bool = False
+    has_stale_copies: bool = False
 
     @property
     def is_needed(self) -> bool:
@@ -94,7 +98,12 @@ def find_reset_reasons(ledger: Ledger, options: Options, age: RelativeAge) -> Re
     """Return the reasons to discard synced state. Blocking."""
     now = deletion_flags(options)
     before = ledger.journal.deletion_flags or _legacy_deletion_flags(ledger)
-    return ResetReasons(age, (before[0], now[0]) == ("0", "1"), (before[1], now[1]) == ("0", "1"))
+    return ResetReasons(
+        age,
+        local_deletes_enabled=(before[0], now[0]) == ("0", "1"),
+        remote_deletes_enabled=(before[1], now[1]) == ("0", "1"),
+        has_stale_copies=bool(ledger.journal.stale_copies),
+    )
 
 
 def _legacy_deletion_flags(ledger: Ledger) -> str:
@@ -131,27 +140,47 @@ def discard_unreliable(
     )
     journal = ledger.journal
     with ledger.transaction():
-        if reasons.remote_deletes_enabled:
-            ledger.forget(ledger.pending_deletions())
+        if reasons.remote_deletes_enabled or reasons.has_stale_copies:
+            _discard_unapplied_deletions(ledger, reasons, {found.path for found in known})
         ledger.forget(found.path for found in lost)
         for found in lost:
             if found.copy is not None:
                 ledger.drop_copy(found.path)
+        if reasons.age is RelativeAge.LEDGER_OLDER and not reasons.local_deletes_enabled:
+            journal.missing.update(
+                {x.path: x.synced.version or x.synced.content.hex() for x in gone if x.synced}
+            )
         if is_old:
             journal.unconfirmed_commits.clear()
             journal.conflicts.clear()
             journal.tombstones.clear()
-        if is_old or reasons.remote_deletes_enabled:
+        if is_old or reasons.remote_deletes_enabled or reasons.has_stale_copies:
             begin_fresh_start(ledger, trusts_dates=not is_old)
         journal.unreported_changes.clear()
         ledger.clear_pending(ledger.pending_paths())
         journal.request_listing()
 
 
-def begin_fresh_start(ledger: Ledger, *, trusts_dates: bool = True) -> None:
-    """Make the next full pass search for `guard.stale_copies`. Blocking.
+def _discard_unapplied_deletions(
+    ledger: Ledger, reasons: ResetReasons, changed: Container[str]
+) -> None:
+    """Leave them to `stages.former_state`, and the unrestorable ones to `guard.leftovers`."""
+    deleted = ledger.pending_deletions()
+    if not reasons.remote_deletes_enabled:
+        deleted &= ledger.journal.stale_copies.all().keys()
+    unchanged = ledger.synced_states(path for path in deleted if path not in changed)
+    withheld_paths.add_suspects(ledger, {at: one.fingerprint for at, one in unchanged.items()})
+    # A stale copy has no version, because it was never synced.
+    synced = {at: one.content.hex() for at, one in unchanged.items() if one.version}
+    deselected.add_versions(ledger, synced)
+    ledger.forget(deleted)
+    ledger.journal.stale_copies.clear()
 
-    With ``trusts_dates``, files written after the last full pass are not stale copies.
+
+def begin_fresh_start(ledger: Ledger, *, trusts_dates: bool = True) -> None:
+    """Make the next full pass search for `guard.leftovers`. Blocking.
+
+    With ``trusts_dates``, files written after the last full pass are not leftovers.
     """
     journal = ledger.journal
     with ledger.transaction():
@@ -171,8 +200,8 @@ async def adopt_outdated_files(
 ) -> tuple[dict[str, LocalChange], dict[str, bytes]]:
     """Record local files as synced if the server recognizes them as older versions.
 
-    The pass then replaces or deletes them. ``is_rolled_back`` means that the folder or its ledger
-    was restored to an older state.
+    The pass then replaces them, or deletes the conflict copies. ``is_rolled_back`` means that the
+    folder or its ledger was restored to an older state.
 
     Returns:
         The local changes without these files, including any contents that were read. Also the new
@@ -182,16 +211,19 @@ async def adopt_outdated_files(
     if not local_changes:
         return remaining, {}
     remote_states = {path: remote.decode(row) for path, row in remote_changes}
-    new, copies = await _find_local_only(
+    copies = await _find_unrecorded_copies(
         context, local_changes, remote_states, is_rolled_back=is_rolled_back
     )
-    if not (new or remote_states):
+    if not (copies or remote_states):
         return remaining, {}
     files = {
         path: change
         for path, change in local_changes.items()
         if _is_file(change)
-        and (path in new or _may_be_outdated(change, remote_states, is_rolled_back=is_rolled_back))
+        and (
+            path in copies
+            or _may_be_outdated(change, remote_states, is_rolled_back=is_rolled_back)
+        )
     }
     if files and not is_rolled_back:
         files = _without_renamed(files, local_changes, remote_states)
@@ -208,31 +240,33 @@ async def adopt_outdated_files(
     older = (matching & copies) | await _find_in_history(context, differing, original_paths)
     for path, content in contents.items():
         remaining[path] = replace(files[path], content=content, is_unread=False)
-    deletions = await record_as_outdated(context, remaining, older, remote_states)
+    # An old version of a deleted file may have been put back, so it must not be deleted.
+    if deleted := {path for path in older - copies if remote_states[path] is None}:
+        fingerprints = {path: one for path in deleted if (one := files[path].fingerprint)}
+        await blocking.run(withheld_paths.add_suspects, context.ledger, fingerprints)
+        remaining |= {path: replace(remaining[path], synced=None) for path in deleted}
+    deletions = await record_as_outdated(context, remaining, older - deleted, remote_states)
     return remaining, deletions
 
 
-async def _find_local_only(
+async def _find_unrecorded_copies(
     context: PassContext,
     local_changes: LocalChanges,
     remote_states: Mapping[str, remote.RemoteState | None],
     *,
     is_rolled_back: bool,
-) -> tuple[set[str], set[str]]:
-    """Of the new local-only paths, return those to check and the likely conflict copies."""
-    new = {
+) -> set[str]:
+    """Return the local-only paths that may be conflict copies whose records were lost."""
+    copies = {
         path
         for path, change in local_changes.items()
-        if change.synced is None and not remote_states.get(path)
+        if change.synced is None
+        and not remote_states.get(path)
+        and looks_like_copy(local.name(path))
     }
-    copies = {path for path in new if looks_like_copy(local.name(path))}
-    if is_rolled_back:
-        return new, copies
-    # Other files that the server has deleted are left to `guard.stale_copies`.
-    is_first_sync = bool(copies) and await blocking.run(_is_first_sync, context.ledger)
-    if is_first_sync:
-        return copies, copies
-    return set(), copies
+    if copies and (is_rolled_back or await blocking.run(_is_first_sync, context.ledger)):
+        return copies
+    return set()
 
 
 def _is_first_sync(ledger: Ledger) -> bool:

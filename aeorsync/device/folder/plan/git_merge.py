@@ -39,6 +39,7 @@ from aeorsync.device.folder.chunks import (
 )
 from aeorsync.device.folder.context import PassContext
 from aeorsync.device.folder.disk.root import BadNameError, DiskError
+from aeorsync.device.folder.ledger import withheld_paths
 from aeorsync.device.folder.local_checks.state_reset import record_as_outdated
 from aeorsync.device.folder.model import local, remote
 from aeorsync.device.folder.model.events import Noted, ProblemReason
@@ -209,6 +210,7 @@ class _RepositoryMerge:
         else:
             older |= self._outdated_bookkeeping(is_on_branch=local_logs["HEAD"].startswith("ref:"))
         await blocking.run(self._record_as_edits, ahead)
+        await blocking.run(self._release_packed, ours.keys() & theirs.keys())
         return {self._prefix + name for name in older & self._locally_changed}
 
     async def _preserve_branches(
@@ -255,6 +257,11 @@ class _RepositoryMerge:
                 synced = remote_state.to_synced_state(fingerprint, None)
                 self._context.ledger.record_synced([(path, synced)])
                 self._local_changes[path] = replace(self._local_changes[path], synced=synced)
+
+    def _release_packed(self, names: Iterable[str]) -> None:
+        """Stop withholding the files of branches that the server has only packed. Blocking."""
+        ledger, paths = self._context.ledger, {self._prefix + name for name in names}
+        withheld_paths.remove(ledger, paths.intersection(withheld_paths.find_leftovers(ledger)))
 
     def _remote_file(self, name: str) -> RemoteState | None:
         state = remote.decode(self._rows.get(self._prefix + name))

@@ -9,7 +9,7 @@ There is one mechanism, `withhold_work`. Its callers differ only in how they lea
                                       other identities, after a fresh start  `stages.former_state`
     it is, or may be, private now     the marker of a private folder         `stages.planning`
                                       the item's location says "purged"      `moves.stranded`
-                                      the trash, after a fresh start         `guard.stale_copies`
+                                      the trash, after a fresh start         `guard.leftovers`
 
 A private folder needs three kinds of evidence, because its marker is gone once the folder is
 renamed, deleted or hidden. Only a ledger that knows the item can ask for its location. A new

@@ -60,6 +60,14 @@ _FOUND_MESSAGE: Final = (
     " to everyone in the share: {command}"
 )
 
+_LEFTOVER_MESSAGE: Final = (
+    "it may have been deleted, renamed or purged on the server, so it is neither uploaded nor"
+    " deleted. To upload it, run `{command}`. {deletion}"
+)
+_DELETION_ADVICE: Final = (
+    "To delete it, run `{command}`. Name a parent directory to decide for all such files in it"
+)
+
 
 class _StoredRules:
     """Ignore rules that come from stored texts instead of the disk."""
@@ -246,6 +254,7 @@ class WithheldFinder:
                 rules.outermost_ignored(path, is_folder=context.root.file_size(path) is None)
                 or context.ledger.synced_state(path) is not None
                 or (parent and not context.root.exists(parent))
+                or (path in self._journal.leftovers and not context.root.exists(path))
             ):
                 ended.append(path)
         return ended
@@ -270,12 +279,24 @@ def withhold_uploads(
         if upload.path in withheld and not local.is_within(upload.path, private)
     )
     for path in sorted(uploads):
-        command = command_lines.release_withheld_command(context.root.path, path)
-        message = _LEFT_BEHIND_MESSAGE if path in context.ledger.journal.left_behind else _MESSAGE
-        if path in context.ledger.journal.found_in_shares:
-            message = _FOUND_MESSAGE
-        text = message.format(file=IGNORE_FILE_NAME, command=local.printable(command))
-        yield Wait(waits.WITHHELD, path, text, uploads[path])
+        yield Wait(waits.WITHHELD, path, _describe_cause(context, path), uploads[path])
+
+
+def _describe_cause(context: PassContext, path: str) -> str:
+    """Return why a path is withheld, and what the user can do."""
+    journal, folder = context.ledger.journal, context.root.path
+    command = local.printable(command_lines.release_withheld_command(folder, path))
+    if path in journal.found_in_shares:
+        return _FOUND_MESSAGE.format(command=command)
+    if path in journal.left_behind:
+        return _LEFT_BEHIND_MESSAGE.format(command=command)
+    if path not in journal.leftovers:
+        return _MESSAGE.format(file=IGNORE_FILE_NAME, command=command)
+    if command_lines.find_mount(folder):
+        return _LEFTOVER_MESSAGE.format(command=command, deletion="Otherwise, delete it")
+    delete = command_lines.delete_withheld_command(folder, path)
+    deletion = _DELETION_ADVICE.format(command=local.printable(delete))
+    return _LEFTOVER_MESSAGE.format(command=command, deletion=deletion)
 
 
 def release_withheld(ledger: Ledger, path: str) -> list[str]:

@@ -210,7 +210,7 @@ def _forget_item(ledger: Ledger, path: str, now_ns: int) -> None:
     states = dict(ledger.synced_below(path)) | ledger.synced_states([path])
     ledger.forget_below(path)
     ledger.items.adopt([path, *states])
-    # Without these, a fresh start would take files that were moved back for stale copies.
+    # Without these, a fresh start would take files that were moved back for leftovers.
     ledger.journal.tombstones.add(list(states.items()), now_ns)
 
 

@@ -2,14 +2,15 @@
 
     the state was dropped because  the former state is in      it counts if
     -----------------------------  ----------------------      ------------
-    the path was deselected        `ledger.deselected`         the server still has that content
+    the path was deselected        `ledger.deselected`         the server has or can restore it
+    remote deletions were off      `ledger.deselected`         the server can restore it
     the folder's key was renewed   `local_checks.last_synced`  the renewal has seen that version
 
 If only the local file differs from the former state, it is uploaded as a successor of the server's
-version. After a renewal, if only the server differs, its change or deletion is applied. All other
-paths are merged as in a first sync. In particular, a version that the renewal has not seen, for
-example because it was on an offline node, is uploaded again. A path that is missing locally is
-never deleted on the server.
+version. If only the server differs, its change or deletion is applied. All other paths are merged
+as in a first sync. In particular, a version that the renewal has not seen, for example because it
+was on an offline node, is uploaded again. The paths that were missing at ``sync forget`` are left
+to `guard.unsent_deletions`.
 
 The results are recorded in the ledger before the former state is removed, so an interrupted pass
 can be repeated.
@@ -20,14 +21,22 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from aeorsync.core.times import NS_PER_MS
 from aeorsync.core.versions import Kind
 from aeorsync.device.folder.context import PassContext
 from aeorsync.device.folder.disk.directory_ids import read_ids, stored_directory_id
 from aeorsync.device.folder.ledger import deselected
+from aeorsync.device.folder.local_checks import last_synced
+from aeorsync.device.folder.local_checks.last_synced import LastSynced
 from aeorsync.device.folder.local_checks.new_patterns import make_left_out_test
 from aeorsync.device.folder.local_checks.state_reset import read_contents, unversioned_state
 from aeorsync.device.folder.model import remote
-from aeorsync.device.folder.model.local import LocalChanges, SyncedState, is_within
+from aeorsync.device.folder.model.local import (
+    LocalChanges,
+    SyncedState,
+    ancestor_folders,
+    is_within,
+)
 from aeorsync.device.folder.model.remote import RemoteState, is_file, is_folder
 from aeorsync.device.folder.pair import SyncPair
 from aeorsync.device.folder.plan import unsent
@@ -65,14 +74,24 @@ class FormerStates:
 
         Without ``writes``, the folder keeps its file of former states.
         """
-        await blocking.run(self._apply_deselected)
+        if former := await blocking.run(self._apply_deselected):
+            await self._apply_deletions(former)
+        folder = self._pair.root.path
+        states = await blocking.run(last_synced.read_last_synced, folder, self._pair.scope)
+        if not states:
+            return
+        missing = {path: one.content.hex() for path, one in states.items() if one.is_missing}
+        await blocking.run(self._ledger.journal.missing.update, missing)
         if self._pair.private is not None:
-            await self._apply_renewal(self._pair.private, writes=writes)
+            await self._apply_renewal(self._pair.private, states)
+        if writes:
+            await blocking.run(last_synced.remove_last_synced, folder)
 
-    def _apply_deselected(self) -> None:
+    def _apply_deselected(self) -> dict[str, str]:
+        """Return the former contents of the reselected files that the server no longer has."""
         versions, options = deselected.read_versions(self._ledger), self._pair.options
         if not versions:
-            return
+            return {}
         is_left_out = make_left_out_test(Ignore.parse(options.include, options.exclude))
         renamed = self._ledger.journal.deselected.all().keys()
         reselected = [
@@ -81,9 +100,10 @@ class FormerStates:
             if not (is_left_out(path, False) or is_within(path, renamed))  # noqa: FBT003
         ]
         # After a rollback, a file that differs from the former version may be older than it.
+        comparable = () if self._pair.is_rolled_back else reselected
         unchanged_remotely = {
             path: state
-            for path in (() if self._pair.is_rolled_back else reselected)
+            for path in comparable
             if (state := self._remote_state(path))
             and versions[path] in {state.content.hex(), state.version}
         }
@@ -92,6 +112,32 @@ class FormerStates:
             self._withhold_predecessors()
             self._record_as_edited(unchanged_remotely)
             deselected.remove_versions(self._ledger, reselected)
+        is_withheld = withheld_predicate(self._ledger)
+        return {
+            path: versions[path]
+            for path in comparable
+            if self._is_local_only(path) and not is_withheld(path, False)  # noqa: FBT003
+        }
+
+    async def _apply_deletions(self, former: Mapping[str, str]) -> None:
+        """Record the unchanged files as synced whose contents the server has deleted."""
+        scope = self._context.scope
+        states = await blocking.run(self._read_local_states, former)
+        unchanged = {
+            path: state.content
+            for path, state in states.items()
+            if state.is_file and state.content.hex() == former[path]
+        }
+        queried = {scope.absolute(path): content for path, content in unchanged.items()}
+        known = await self._context.server.find_replaced_contents(queried) if queried else set()
+        deleted = {path: one for path, one in unchanged.items() if scope.absolute(path) in known}
+        tops = set(filter(self._is_local_only, ancestor_folders(deleted)))
+        directories = {
+            path: b""
+            for path, change in self.local_changes.items()
+            if is_folder(change.fingerprint) and is_within(path, tops)
+        }
+        await blocking.run(self._compare_with_contents, deleted | directories)
 
     def _withhold_successors(self) -> None:
         """Withhold the directories that have taken the names of renamed, deselected ones.
@@ -117,15 +163,11 @@ class FormerStates:
         }
         unsent.withhold_work(self._context, self.local_changes, replaced)
 
-    async def _apply_renewal(self, server: PrivateServer, *, writes: bool) -> None:
-        # Imported here, because they load the ciphers.
-        from aeorsync.core.private.seals import covers  # noqa: PLC0415
-        from aeorsync.device.folder.local_checks import last_synced  # noqa: PLC0415
+    async def _apply_renewal(
+        self, server: PrivateServer, states: Mapping[str, LastSynced]
+    ) -> None:
+        from aeorsync.core.private.seals import covers  # noqa: PLC0415  # loads the ciphers
 
-        folder = self._pair.root.path
-        states = await blocking.run(last_synced.read_last_synced, folder, self._pair.scope)
-        if not states:
-            return
         seen = await server.deletion_records.read_inherited()
         contents = {
             path: one.content
@@ -135,8 +177,9 @@ class FormerStates:
         if contents:  # else the key is the same, or this is another folder
             directories = {path: b"" for path, one in states.items() if not one.content}
             await blocking.run(self._compare_with_contents, contents | directories)
-        if writes:
-            await blocking.run(last_synced.remove_last_synced, folder)
+            # The file stands for an earlier pass, so the other new files are not in doubt by age.
+            now_ms = self._context.began_ns // NS_PER_MS
+            await blocking.run(setattr, self._ledger.journal, "fresh_start", now_ms)
 
     def _compare_with_contents(self, former: Mapping[str, bytes]) -> None:
         outdated: dict[str, SyncedState] = {}
@@ -200,6 +243,9 @@ class FormerStates:
     def _is_new(self, path: str) -> bool:
         change = self.local_changes.get(path)
         return change is not None and change.is_untracked
+
+    def _is_local_only(self, path: str) -> bool:
+        return self._is_new(path) and not self.pending.get(path)
 
     def _remote_state(self, path: str) -> RemoteState | None:
         return remote.decode(self.pending.get(path))

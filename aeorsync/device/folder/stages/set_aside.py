@@ -10,8 +10,8 @@ is an ordinary partial pass. So an addition may be set aside unless a check need
                                                   would count the move as a deletion
     the user has to decide, or the synced state   those checks count or compare all files
       is in doubt
-    it is a fresh start, and the server has       `guard.stale_copies` counts all new files
-      deleted one of the local additions
+    it is a fresh start, and the server has or    `guard.leftovers` needs all local additions;
+      may have deleted a local addition           remote ones are still set aside
     the folder is private or backs a mount,       their checks and reports are not made for slices
       or the pass is a dry run or a restore
     the disk changes the Unicode form of names    only a full pass matches the two forms
@@ -46,10 +46,11 @@ from aeorsync.core.copy_names import looks_like_copy
 from aeorsync.core.home import SHARED_NAME
 from aeorsync.core.times import NS_PER_S
 from aeorsync.device.folder.context import PassContext
-from aeorsync.device.folder.guard import stale_copies
+from aeorsync.device.folder.guard import leftovers
 from aeorsync.device.folder.ledger import backlog, deselected
 from aeorsync.device.folder.ledger.backlog import Addition
 from aeorsync.device.folder.ledger.registry import ARRIVAL_SUFFIX, FolderRecord
+from aeorsync.device.folder.local_checks import last_synced
 from aeorsync.device.folder.model import local
 from aeorsync.device.folder.model.events import ProblemReason
 from aeorsync.device.folder.model.local import LocalChange, LocalChanges
@@ -61,7 +62,7 @@ from aeorsync.device.folder.scan.ignore import IGNORE_FILE_NAME, Ignore, PathFil
 from aeorsync.device.folder.stages.equal_files import EqualFiles
 from aeorsync.device.folder.stages.new_remote_paths import NewRemotePaths
 from aeorsync.runtime import blocking
-from aeorsync.wire.trash import TrashRequest
+from aeorsync.wire.trash import TrashReply, TrashRequest
 
 _DECIDING_NAMES: Final = internal_files.EXAMINED_NAMES | {IGNORE_FILE_NAME}
 _LASTING_REASONS: Final = frozenset(
@@ -142,7 +143,7 @@ class AdditionSorter:
         directories = new_remote.repositories | equal_files.kept_directories
         changes = await blocking.run(self._take_back, changes, directories, scan)
         set_aside = (addition.path for addition in self._backlog.each_found(on_server=False))
-        if await self._needs_all_additions(changes, set_aside):
+        if await self._needs_local_additions(changes, set_aside):
             return None
         return changes
 
@@ -208,7 +209,7 @@ class AdditionSorter:
 
         Iterating over ``rows`` is blocking.
         """
-        if await self._needs_all_additions(changes, ()):
+        if not await blocking.run(self._has_only_additions_and_edits, changes):
             return await blocking.run(list, rows)
         return await blocking.run(self._set_remote_aside, rows, changes, rules)
 
@@ -234,8 +235,10 @@ class AdditionSorter:
 
     # Whether anything may be set aside
 
-    async def _needs_all_additions(self, changes: LocalChanges, set_aside: Iterable[str]) -> bool:
-        """Whether a check of this pass needs all additions. ``set_aside`` are the local ones."""
+    async def _needs_local_additions(
+        self, changes: LocalChanges, set_aside: Iterable[str]
+    ) -> bool:
+        """Whether a check of this pass needs the local additions that were ``set_aside``."""
         if not await blocking.run(self._has_only_additions_and_edits, changes):
             return True
         if await blocking.run(lambda: self._ledger.journal.fresh_start) is None:
@@ -245,10 +248,18 @@ class AdditionSorter:
         while paths := await blocking.run(next, batches, None):
             request = TrashRequest([self._pair.scope.absolute(path) for path in paths])
             reply = await self._pair.server.deleted_versions(request)
-            stale_copies.require_history(reply)
+            leftovers.require_history(reply)
             if reply.items:
                 return True
+            if await blocking.run(self._may_be_earlier_copy, changes, reply):
+                return True
         return False
+
+    def _may_be_earlier_copy(self, changes: LocalChanges, reply: TrashReply) -> bool:
+        """Whether the folder may have files whose deletion the server does not know. Blocking."""
+        ledger = self._ledger
+        has_common_path = ledger.count_files() or ledger.pending_among(changes.keys())
+        return bool(has_common_path) and leftovers.may_lack_deletions(ledger, reply)
 
     def _find_local_only(self, changes: LocalChanges) -> set[str]:
         untracked = {path for path, change in changes.items() if change.is_untracked}
@@ -261,7 +272,9 @@ class AdditionSorter:
             return False
         if journal.fresh_start is not None and self._scan_scope.paths is not None:
             return False
-        return not (journal.held or journal.folder_hold)
+        if journal.fresh_start is not None and pair.root.exists(last_synced.FILE):
+            return False
+        return not (journal.held or journal.folder_hold or journal.missing)
 
     def _has_only_additions_and_edits(self, changes: LocalChanges) -> bool:
         """Whether no item has left its path, except where that is a lasting problem. Blocking."""

@@ -8,8 +8,9 @@ A change is not always what it seems. Each check prevents one kind of wrong uplo
     `state_reset.adopt_outdated_files`      local files that are old versions of remote ones
     `former_state.FormerStates`             new files that were synced before a fresh start
     `exposure.find_exposed_namesakes`        new directories that would merge into shared ones
-    `stale_copies.StaleCopyFinder`          new files that were deleted on the server earlier
+    `leftovers.LeftoverFinder`              new files that may have been deleted on the server
     `found_in_shares.withhold_found`        files of unknown origin in the shares of a new home
+    `unsent_deletions.hold_missing`         downloads of files that the user may have deleted
     `git_merge.merge_repositories`          git branches that a file-by-file sync would rewind
     `unseen.query_version_status`           remote changes from a server that lost our versions
     `forgeries.defer_forged_paths`          changes to a private folder made without its key
@@ -22,11 +23,11 @@ from msgspec.structs import replace
 
 from aeorsync.core.reconcile import Direction
 from aeorsync.device.folder.context import PassContext
-from aeorsync.device.folder.guard import stale_copies
+from aeorsync.device.folder.guard import leftovers, unsent_deletions
 from aeorsync.device.folder.local_checks import state_reset
 from aeorsync.device.folder.local_checks.conflict_copies import adopt_conflict_copies
 from aeorsync.device.folder.model.remote import PendingChanges
-from aeorsync.device.folder.model.waits import subtree_test
+from aeorsync.device.folder.model.waits import OUTDATED_PLAN, Wait, subtree_test
 from aeorsync.device.folder.observe.changes import RemoteReport
 from aeorsync.device.folder.observe.unseen import (
     VersionStatus,
@@ -35,6 +36,7 @@ from aeorsync.device.folder.observe.unseen import (
 )
 from aeorsync.device.folder.pair import ScanScope, SyncPair
 from aeorsync.device.folder.plan import found_in_shares, unsent
+from aeorsync.device.folder.scan.ignore import Ignore
 from aeorsync.device.folder.stages.collect import Changes, LocalScan
 from aeorsync.device.folder.stages.former_state import FormerStates
 from aeorsync.device.folder.stages.pending import select_pending
@@ -48,7 +50,7 @@ class VerifiedChanges(msgspec.Struct):
         local: The local changes that remain after the checks.
         pending: The remote changes for this pass, as encoded ledger rows sorted by path.
         status: The server's report on the synced versions that these changes would affect.
-        fresh_start: `Journal.fresh_start`, if this pass has searched for stale copies.
+        fresh_start: `Journal.fresh_start`, if this pass has searched for leftovers.
     """
 
     local: LocalScan
@@ -80,7 +82,12 @@ async def verify_changes(
     )
     if pending is not None:
         await _correct_local_changes(pair, scan_scope, context, verified, writes=writes)
+        waits = []
+        if scan_scope.paths is None:
+            waits = await blocking.run(_hold_missing, pair, context, changes.rules, verified)
         await _correct_remote_changes(pair, context, changes.remote, verified, rescan)
+        if waits:
+            verified.status = replace(verified.status, waits=(*verified.status.waits, *waits))
     if pair.private is not None:
         from aeorsync.device.folder.observe import forgeries  # noqa: PLC0415  # loads the ciphers
 
@@ -121,7 +128,7 @@ async def _correct_local_changes(
 
         exposed = await exposure.find_exposed_namesakes(context, local_changes, pending)
         await blocking.run(unsent.withhold_work, context, local_changes, exposed)
-    finder = stale_copies.StaleCopyFinder(context, options, local_changes, pending)
+    finder = leftovers.LeftoverFinder(context, options, local_changes, pending)
     local_changes, pending = await finder.find(is_full=is_full)
     if is_full and pair.scope.is_home:
         unread = verified.local.scan.unread
@@ -135,7 +142,22 @@ async def _correct_local_changes(
     if is_rolled_back:
         pair.is_rolled_back = pair.is_generation_current = False
     verified.local, verified.pending = LocalScan(local_changes, verified.local.scan), pending
-    verified.status = VersionStatus(waits=tuple(finder.waits), moved=frozenset(finder.moved))
+
+
+def _hold_missing(
+    pair: SyncPair, context: PassContext, rules: Ignore, verified: VerifiedChanges
+) -> list[Wait]:
+    """Leave the paths that the user may have deleted to the next full pass. Blocking."""
+    options = pair.options
+    if not pair.ledger.journal.missing:
+        return []
+    may_delete = pair.may_upload and options.delete_remote and options.restore is None
+    pending = dict(verified.pending)
+    held = unsent_deletions.hold_missing(
+        context, rules, pending, may_delete=may_delete and pair.mount is None
+    )
+    verified.pending = [(path, row) for path, row in verified.pending if path not in held]
+    return [Wait(OUTDATED_PLAN, covers=held)] if held else []
 
 
 async def _correct_remote_changes(
@@ -149,9 +171,8 @@ async def _correct_remote_changes(
     status = await query_version_status(context, verified.pending, report)
     if pair.mount is not None and (status.never_seen or status.hidden):
         status = await pair.mount.correct_status(context, status, report.unreported_edits)
-    waits, moved = verified.status.waits + status.waits, verified.status.moved | status.moved
-    moved |= await find_moved_without_version(context, verified.pending)
-    verified.status = replace(status, waits=waits, moved=moved)
+    moved = status.moved | await find_moved_without_version(context, verified.pending)
+    verified.status = replace(status, moved=moved)
     if status.hidden:  # these paths no longer have a synced state
         scanned = await blocking.run(rescan)
         changes = await blocking.run(

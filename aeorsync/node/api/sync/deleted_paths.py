@@ -1,7 +1,7 @@
 """``POST /sync/trash``: tells a client without a ledger which of its files were deleted.
 
-The client first looks up the paths that exist only locally, and compares the retained versions
-with its files. For those that match, it checks whether they can be restored. This node fetches
+The client looks up the paths that exist only locally. The response also says which deletions this
+node may not know. A client can ask whether versions can be restored, too. This node fetches
 missing data from its peers before it confirms that.
 
 A caller learns only what the history of a path that it may read would show, and, as from
@@ -34,6 +34,7 @@ from aeorsync.node.api.request import permissions
 from aeorsync.node.api.state.node import Caller, Node
 from aeorsync.node.api.sync.moved_files import MovedFiles
 from aeorsync.node.api.web.endpoint import Audience, Call, Json, Revisions, Routes, json_response
+from aeorsync.node.cluster.peers.lag import may_lack_changes
 from aeorsync.node.storage.commit.replaced_versions import find_past_version
 from aeorsync.node.storage.records.purges import read_purges
 from aeorsync.node.storage.repository import Repository
@@ -77,21 +78,36 @@ async def check_deleted_paths(call: Call) -> Json[TrashReply]:
     if len(request.paths) + len(request.versions) > MAX_PATHS:
         raise TooLargeError(f"a request may list at most {MAX_PATHS} paths")
     repository, access = call.node.repository, call.caller.access
-    is_joining = call.node.member.is_joining  # read first: the sync may end during the lookup
-    found, remaining = await blocking.run(_find_deleted_paths, repository, request.paths, access)
+    # Read these first, because a sync may end during the lookup.
+    is_joining, is_lagging = call.node.member.is_joining, _is_lagging(call.node)
+    expired_ms = repository.now_ms() - call.node.accounts.tombstone_retention_ms
+    found, remaining = await blocking.run(
+        _find_deleted_paths, repository, request.paths, access, expired_ms
+    )
     wanted = await blocking.run(_find_versions, repository, request.versions, access)
     sealed = [one for each in found for one in each.versions[:1] if one.media_type == SEALED_TYPE]
     await _fetch_missing_contents(call.node, [*sealed, *wanted.values()])
     reply = await blocking.run(_trash_reply, repository, found, wanted, remaining)
     if restorable := {path: wanted[path] for path in reply.restorable}:
         reply.moved.extend(await blocking.run(_moved_paths, call.node, call.caller, restorable))
+    if request.paths:
+        reply = replace(reply, is_lagging=is_lagging, forgotten_before=expired_ms)
     return json_response(replace(reply, is_joining=is_joining))
+
+
+def _is_lagging(node: Node) -> bool:
+    sources = (peer for peer in node.member.connections.all.values() if peer.record.pulls)
+    return any(may_lack_changes(peer.peer_state(), node.repository.now_ms()) for peer in sources)
 
 
 class _DeletedPathFinder:
     """Finds deleted paths in one view, also under the earlier names of their directories."""
 
-    def __init__(self, repository: Repository, view: View, access: rules.Access) -> None:
+    def __init__(
+        self, repository: Repository, view: View, access: rules.Access, expired_ms: int
+    ) -> None:
+        """``expired_ms`` is the time before which tombstones may have been dropped."""
+        self._expired_ms = expired_ms
         self._view = view
         self._access = access
         purges = read_purges(repository, view)
@@ -118,21 +134,26 @@ class _DeletedPathFinder:
             is_directory = last.is_folder and not last.is_purge
             kept = () if last.is_folder else readable_past(self._view, at, self._access)
             latest = sorted(kept, key=lambda one: one.until, reverse=True)[:_VERSIONS_PER_PATH]
+            is_purged = last.is_purge or is_history_purged
+            is_comparable = (is_directory or bool(latest)) and not is_purged
             item = DeletedPath(
-                text, at, is_directory, last.is_purge or is_history_purged, private_root=root
+                text,
+                at,
+                is_directory,
+                is_purged,
+                private_root=root,
+                deleted_at=last.updated if is_comparable else None,
             )
             if self._view.live_entry(path) is None:
                 return _DeletedPathVersions(item, [one.version for one in latest])
         if not is_history_purged:
             return None
-        is_purged = (
-            not self._purged.isdisjoint(ancestors) or self._view.live_entry(path) is not None
+        if self._purged.isdisjoint(ancestors) and self._view.live_entry(path) is None:
+            return None
+        item = DeletedPath(
+            text, path, is_purged=True, private_root=root, deleted_at=self._expired_ms
         )
-        return (
-            _DeletedPathVersions(DeletedPath(text, path, is_purged=True, private_root=root), [])
-            if is_purged
-            else None
-        )
+        return _DeletedPathVersions(item, [])
 
     def _tombstones(self, path: TreePath) -> Iterator[tuple[TreePath, Version]]:
         """Yield the deletions at a path, and at the paths that it would have had earlier."""
@@ -185,13 +206,13 @@ def _readable_path(text: str, access: rules.Access) -> TreePath | None:
 
 
 def _find_deleted_paths(
-    repository: Repository, texts: Sequence[str], access: rules.Access
+    repository: Repository, texts: Sequence[str], access: rules.Access, expired_ms: int
 ) -> tuple[list[_DeletedPathVersions], list[str]]:
     """Return the deleted paths among the given ones, and the paths that did not fit."""
     found: list[_DeletedPathVersions] = []
     count = 0
     with repository.view() as view:
-        finder = _DeletedPathFinder(repository, view, access)
+        finder = _DeletedPathFinder(repository, view, access, expired_ms)
         for number, text in enumerate(texts):
             if count >= _VERSIONS_PER_RESPONSE:
                 return found, list(texts[number:])

@@ -49,6 +49,14 @@ def lag_ms(peer: PeerState, now_ms: int) -> int:
     return 0 if peer.behind_since is None or is_manual else max(0, now_ms - peer.behind_since)
 
 
+def may_lack_changes(peer: PeerState, now_ms: int) -> bool:
+    """Whether this node may lack more than the changes that are just arriving from a peer."""
+    if peer.behind_since is None:
+        return False
+    has_caught_up = peer.state == ConnectionState.ACTIVE.value and peer.behind_since > peer.since
+    return not has_caught_up or now_ms - peer.behind_since > LAGGY_MS
+
+
 def sync_health(peers: Iterable[PeerState], now_ms: int, started_ms: int) -> SyncHealth:
     """Rate the peer connections of this node.
 

@@ -1,0 +1,82 @@
+"""Carries out the user's decision about withheld leftovers (`guard.leftovers`). Blocking.
+
+A client may be running meanwhile. It sees a deleted leftover like any new file that is gone again.
+"""
+
+from pathlib import Path
+
+import msgspec
+
+from aeorsync.device.folder.disk import identity
+from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.ledger import withheld_paths
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model import local
+
+
+class DeletedLeftovers(msgspec.Struct, frozen=True):
+    """The result of a deletion.
+
+    Attributes:
+        paths: The outermost paths that are gone.
+        kept: The paths that stay withheld, because they have changed or hold other files.
+    """
+
+    paths: list[str]
+    kept: list[str]
+
+
+def upload_leftovers(ledger: Ledger) -> None:
+    """Allow the upload of all leftovers, and of nothing else that is withheld."""
+    with ledger.transaction():
+        ledger.detect_external_writes()
+        withheld_paths.remove(ledger, withheld_paths.find_leftovers(ledger))
+        ledger.journal.needs_rescan = True
+
+
+def delete_leftovers(folder: Path, ledger: Ledger, top: str = "") -> DeletedLeftovers:
+    """Delete the leftovers at or below ``top`` that are as they were when they were withheld.
+
+    Raises:
+        RootGoneError: The folder is missing, or is not the ledger's folder.
+        DiskError: An entry cannot be deleted. The command can be repeated.
+    """
+    journal = ledger.journal
+    suspects = withheld_paths.find_suspects(ledger)
+    listed = {
+        path: stamp
+        for path, stamp in journal.leftovers.all().items()
+        if local.is_inside(path, top) and path not in suspects
+    }
+    for path in ledger.synced_states(listed):
+        del listed[path]
+    if not listed:
+        return DeletedLeftovers([], [])
+    with SafeRoot(folder, journal.tag or "", identity.stored_id(ledger)) as root:
+        deepest_first = sorted(listed, reverse=True)
+        gone = {path for path in deepest_first if _delete_unchanged(root, path, listed[path])}
+        root.sync()
+    with ledger.transaction():
+        ledger.detect_external_writes()
+        # The records of other causes outlast their paths.
+        withheld_paths.remove(ledger, gone.difference(journal.left_behind.all()))
+        journal.needs_rescan = True
+    kept = listed.keys() - gone
+    return DeletedLeftovers(
+        sorted(path for path in gone if local.parent(path) not in gone),
+        sorted(kept - local.ancestor_folders(kept)),
+    )
+
+
+def _delete_unchanged(root: SafeRoot, path: str, stamp: tuple[int, int]) -> bool:
+    """Delete an empty directory, or a file of this size and date. Return whether it is gone."""
+    fingerprint = root.fingerprint(path)
+    if fingerprint is None:
+        return not root.exists(path)
+    if (fingerprint.size, fingerprint.mtime_ns) != stamp:
+        return False
+    with root.open_parent(path) as (directory, name):
+        if fingerprint.is_folder:
+            return directory.remove_folder(name)
+        directory.remove(name, fingerprint)
+    return True
