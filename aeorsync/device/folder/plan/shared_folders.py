@@ -17,11 +17,6 @@ _OUTSIDE_MESSAGE: Final = (
     "status` shows that your access is suspended, leave it: files in your shares are uploaded "
     f'afterwards. Otherwise move it into a shared folder, or out of "{SHARED_NAME}"'
 )
-_DELETED_OUTSIDE_MESSAGE: Final = (
-    "you have deleted this file, but it is in none of your shares, so it stays on the server. "
-    "`aeorsync restore` with its path downloads it again. A home can send such changes only with "
-    "a person's login, not with a key from `aeorsync keys create`"
-)
 
 
 def is_outside_shares(scope: RemoteScope, shares: AbstractSet[str], path: str) -> bool:
@@ -43,7 +38,7 @@ def is_outside_shares(scope: RemoteScope, shares: AbstractSet[str], path: str) -
 def restrict_to_shares(scope: RemoteScope, shares: AbstractSet[str], plan: Plan) -> None:
     """Send nothing outside the shares. A file that was moved there stays on the server."""
     deleted = [step for step in plan.remote_deletes if is_outside_shares(scope, shares, step.path)]
-    plan.postpone(_deletion_outside_shares(step) for step in deleted)
+    plan.postpone(_deletion_outside_shares(scope, step) for step in deleted)
     outside = [step for step in plan.uploads if is_outside_shares(scope, shares, step.path)]
     if not outside:
         return
@@ -60,9 +55,15 @@ def _wait_outside_shares(upload: Upload) -> Wait:
     return Wait(waits.OUTSIDE_SHARES, upload.path, _OUTSIDE_MESSAGE)
 
 
-def _deletion_outside_shares(deletion: DeleteRemote) -> Wait:
-    message = "" if deletion.synced.is_folder else _DELETED_OUTSIDE_MESSAGE
-    return Wait(waits.DELETED_OUTSIDE_SHARES, deletion.path, message)
+def _deletion_outside_shares(scope: RemoteScope, deletion: DeleteRemote) -> Wait:
+    if deletion.synced.is_folder:
+        return Wait(waits.DELETED_OUTSIDE_SHARES, deletion.path)
+    text = (
+        "you have deleted this file, but it is in none of your shares, so it stays on the server. "
+        "A home can send such changes only with a person's login. To put the file back, run "
+        f"`{command_line('get', scope.absolute(deletion.path))}` in its directory"
+    )
+    return Wait(waits.DELETED_OUTSIDE_SHARES, deletion.path, local.printable(text))
 
 
 def find_large_shares(
