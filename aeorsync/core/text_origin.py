@@ -1,0 +1,188 @@
+"""Finds the version of a text from which a save was made.
+
+Each edit between two versions adds and removes *marks*: lines, pairs of adjacent lines, and pairs
+of adjacent words. A save is closer to the version with which it shares more of them:
+
+    the save                                                    is made from
+    --------                                                    ------------
+    has most of what the edit removed, and less that it added   the earlier version
+    has every line that the edit added                          the later version
+    has most of the edit's new words, or adds mainly its lines  the later version
+    lacks text that the edit inserted, and keeps the rest       the earlier version
+    changes the same words as the edit, or replaces everything  either
+
+Words that the earlier version already has prove nothing, and neither does a word without one of
+its neighbors. Line endings, trailing spaces and the encoding are ignored. Marks are compared as
+sets, without aligning the texts, so the cost is linear in their size.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from enum import Enum, auto
+from functools import cached_property
+from itertools import chain, pairwise
+from typing import Final, NamedTuple
+
+from aeorsync.core.regexes import lazy_regex
+from aeorsync.core.text import decode_text
+from aeorsync.core.unicode import normalize
+from aeorsync.errors import BadRequestError
+
+MAX_TEXT_SIZE: Final = 1 << 20
+"""A larger file is not compared."""
+MAX_EARLIER_VERSIONS: Final = 8
+"""How many earlier versions are worth comparing with one save."""
+_MIN_QUOTED_WORDS: Final = 12
+"""Two people do not write whole lines with this many words independently."""
+_LINE_END: Final = "\n"
+_UNSPACED: Final = "\u0e00-\u0eff\u3040-\u9fff"
+"""Scripts without spaces between words. Each character counts as a word."""
+_WORD: Final = lazy_regex(rf"[{_UNSPACED}]|\d+(?:[.:/-]\d+)+|[^\W{_UNSPACED}]+|\n")
+_WORD_OR_SIGN: Final = lazy_regex(r"\w+|[^ ]")
+
+type _Pair = tuple[str, str]
+
+
+class Text:
+    """The marks of one version."""
+
+    def __init__(self, text: str) -> None:
+        self.lines = [line.rstrip() for line in text.splitlines()]
+        if not text.isascii():
+            self.lines = [normalize("NFC", line) for line in self.lines]
+        self._text = _LINE_END.join(["", *self.lines, ""])
+
+    @cached_property
+    def line_counts(self) -> Counter[str]:
+        """How often each line occurs."""
+        return Counter(self.lines)
+
+    @cached_property
+    def line_pairs(self) -> set[_Pair]:
+        """The adjacent lines. The start and the end of the text count as lines."""
+        return set(pairwise([_LINE_END, *self.lines, _LINE_END]))
+
+    @cached_property
+    def words(self) -> list[str]:
+        """The words and line ends, in order."""
+        return _WORD.findall(self._text)
+
+    @cached_property
+    def word_pairs(self) -> set[_Pair]:
+        """The adjacent words."""
+        return set(pairwise(self.words))
+
+    @cached_property
+    def sign_pairs(self) -> set[_Pair]:
+        """Like `word_pairs`, but punctuation counts as words."""
+        return set(pairwise(_WORD_OR_SIGN.findall(self._text)))
+
+
+class Match(Enum):
+    """What a save shows about an edit."""
+
+    WHOLE = auto()  # it has all of the edit, so it may replace the later version in any case
+    PART = auto()  # it has enough of the edit to be made from the later version
+    TIE = auto()  # it can be made from either version
+    STALE = auto()  # it is made from the earlier version
+
+
+class Origin(NamedTuple):
+    """The result of comparing a save with the versions of its file.
+
+    Attributes:
+        match: What the save shows about the newest version.
+        position: The position of the version to which the save is closest.
+    """
+
+    match: Match
+    position: int
+
+
+def parse_text(data: bytes) -> Text | None:
+    """Return the text in a file, or None if the file is binary or too large."""
+    if len(data) > MAX_TEXT_SIZE:
+        return None
+    try:
+        return Text(decode_text(data))
+    except BadRequestError:  # any code page will do, because the text is only compared
+        return None if b"\0" in data else Text(data.decode("cp1252", "surrogateescape"))
+
+
+def find_origin(save: Text, versions: Sequence[Text]) -> Origin:
+    """Compare a save with two or more versions of its file, given oldest first.
+
+    A save that equals an earlier version is a tie. It has no work of its own, and is what a person
+    gets by deleting the line that someone has just added.
+    """
+    newest = closest = len(versions) - 1
+    newest_match = None
+    for position in reversed(range(newest)):
+        match = _compare(versions[position], versions[closest], save)
+        newest_match = newest_match or match
+        if match is Match.STALE:
+            closest = position
+        elif match is not Match.TIE and _quotes(save, versions[closest], versions[:closest]):
+            break
+    if closest == newest:
+        return Origin(newest_match or Match.TIE, newest)
+    return Origin(Match.TIE if save.lines == versions[closest].lines else Match.STALE, closest)
+
+
+def _quotes(save: Text, version: Text, older: Iterable[Text]) -> bool:
+    """Whether a save has something that first appeared in a version."""
+    return bool((save.word_pairs & version.word_pairs).difference(*(v.word_pairs for v in older)))
+
+
+class _Difference:
+    """The marks that one version has and another lacks, and those of them that a save has."""
+
+    def __init__(self, version: Text, other: Text, save: Text) -> None:
+        if version.words == other.words:
+            pairs = version.sign_pairs - other.sign_pairs
+            self.saved_pairs = pairs & save.sign_pairs
+        else:
+            pairs = version.word_pairs - other.word_pairs
+            self.saved_pairs = pairs & save.word_pairs
+        line_pairs = version.line_pairs - other.line_pairs
+        self.lines = version.line_counts - other.line_counts
+        self.saved_lines = self.lines & (save.line_counts - other.line_counts)
+        self.words = set(version.words).difference(other.words)
+        self.count = len(pairs) + len(line_pairs) + len(self.lines)
+        self.saved_count = (
+            len(self.saved_pairs) + len(line_pairs & save.line_pairs) + len(self.saved_lines)
+        )
+        # An edit anywhere in a line changes that line, but leaves most of its pairs of words.
+        self.saved_share = max(
+            self.saved_count / max(self.count, 1), len(self.saved_pairs) / max(len(pairs), 1)
+        )
+
+
+def _compare(earlier: Text, later: Text, save: Text) -> Match:
+    """Apply the table in the module docstring."""
+    added, removed = _Difference(later, earlier, save), _Difference(earlier, later, save)
+    if not added.count and not removed.count:
+        return Match.TIE
+    if 2 * removed.saved_share >= 1 and removed.saved_count >= added.saved_count:
+        return Match.STALE
+    if added.saved_lines == added.lines:
+        return Match.WHOLE
+
+    saved_words = added.words.intersection(chain.from_iterable(added.saved_pairs))
+    share = max(len(saved_words) / max(len(added.words), 1), added.saved_share)
+    quoted = _count_words(added.saved_lines)
+    is_mainly_quoted = 2 * quoted > _count_words(save.line_counts - earlier.line_counts)
+    if 2 * share > 1 or is_mainly_quoted or quoted >= _MIN_QUOTED_WORDS:
+        return Match.PART
+    if 2 * share == 1:
+        return Match.TIE
+
+    has_more_words = len(later.words) > len(earlier.words) + 1 and not removed.words
+    is_insertion = len(later.lines) > len(earlier.lines) or has_more_words
+    keeps_the_rest = 2 * len(earlier.word_pairs & save.word_pairs) >= len(earlier.word_pairs)
+    is_empty = not any(earlier.lines)
+    return Match.STALE if is_insertion and (keeps_the_rest or is_empty) else Match.TIE
+
+
+def _count_words(lines: Iterable[str]) -> int:
+    return len(_WORD.findall(" ".join(lines)))
