@@ -218,6 +218,114 @@ def test_the_download_of_a_mount_between_lock_and_put_is_no_read(
     assert conflict_contents(call) == expected
 
 
+PLAN, VET, HIKE = "Monday: pack\nTuesday: drive\n", "Call the vet about Rex\n", "Friday: hike\n"
+
+
+def saving(steps: Sequence[Step], text: str) -> list[Step]:
+    return [tuple(text if part == "bob" else part for part in step) for step in steps]
+
+
+@pytest.fixture
+def previewed_edit(call: NodeClient, dav: Dav) -> None:
+    """An editor has /doc open, Ada has changed it, and a preview has read her version."""
+    put(call, "/doc", PLAN.encode())
+    dav("GET", "/doc")
+    put(call, "/doc", (VET + PLAN).encode())
+    dav("GET", "/doc")
+
+
+@each_save
+@pytest.mark.usefixtures("previewed_edit")
+def test_saves_from_an_earlier_text_conflict_even_after_a_preview(
+    call: NodeClient, dav: Dav, steps: Sequence[Step]
+) -> None:
+    send_save_steps(dav, saving(steps, PLAN + HIKE))
+    assert conflict_contents(call) == [(PLAN + HIKE).encode(), (VET + PLAN).encode()]
+    assert listed_paths(call) == ["/doc"]
+    send_save_steps(dav, saving([WRITE], PLAN + 2 * HIKE))
+    assert conflict_contents(call) == [(PLAN + 2 * HIKE).encode(), (VET + PLAN).encode()]
+
+
+@each_save
+@pytest.mark.usefixtures("previewed_edit")
+def test_a_stale_save_after_a_preview_can_be_merged(
+    call: NodeClient, dav: Dav, steps: Sequence[Step]
+) -> None:
+    send_save_steps(dav, saving(steps, PLAN + HIKE))
+    call.json("POST", "/sync/conflicts/doc", json={"pick": "merge"})
+    assert conflict_contents(call) == [(VET + PLAN + HIKE).encode()]
+
+
+@pytest.mark.parametrize("previews", [0, 1])
+@pytest.mark.parametrize("save", ["in place", "moved over"])
+@pytest.mark.usefixtures("previewed_edit")
+def test_a_merge_after_several_edits_drops_none(
+    call: NodeClient, dav: Dav, save: str, previews: int
+) -> None:
+    theirs = VET + PLAN.replace("pack\n", "pack\nBuy a map\n")
+    put(call, "/doc", theirs.encode())
+    for _ in range(previews):
+        dav("GET", "/doc")
+    send_save_steps(dav, saving(SAVES[save], PLAN + HIKE))
+    call("POST", "/sync/conflicts/doc", json={"pick": "merge"})
+    kept = [one.decode() for one in conflict_contents(call)]
+    assert kept in ([theirs + HIKE], [PLAN + HIKE, theirs])
+
+
+@pytest.mark.parametrize("save", ["in place", "moved over", "Word"])
+@pytest.mark.usefixtures("previewed_edit")
+def test_a_public_link_survives_a_stale_save(call: NodeClient, dav: Dav, save: str) -> None:
+    link = call.json("POST", "/auth/keys", json={"public_link": {"path": "/doc"}})["url"]
+    send_save_steps(dav, saving(SAVES[save], PLAN + HIKE))
+    assert call.status("GET", link, token="") == 200
+
+
+@each_save
+@pytest.mark.parametrize("text", [VET + PLAN + HIKE, VET.replace("Rex", "Tom") + PLAN, PLAN])
+@pytest.mark.usefixtures("previewed_edit")
+def test_taking_turns_causes_no_conflict(
+    call: NodeClient, dav: Dav, steps: Sequence[Step], text: str
+) -> None:
+    send_save_steps(dav, saving(steps, text))
+    assert conflict_contents(call) == [text.encode()]
+    send_save_steps(dav, saving(steps, PLAN + "A new idea\n"))
+    assert conflict_contents(call) == [(PLAN + "A new idea\n").encode()]
+
+
+@pytest.mark.parametrize("save", ["in place", "moved over"])
+@pytest.mark.parametrize(
+    ("text", "is_kept"),
+    [(PLAN + HIKE, True), (PLAN, True), (VET + PLAN + HIKE, False), ("a new export", False)],
+)
+def test_without_a_record_only_a_save_from_an_earlier_text_conflicts(
+    call: NodeClient, dav: Dav, save: str, text: str, *, is_kept: bool
+) -> None:
+    put(call, "/doc", PLAN.encode())
+    put(call, "/doc", (VET + PLAN).encode())
+    send_save_steps(dav, saving(SAVES[save], text), token=call.here.make_key()[0])
+    assert conflict_contents(call) == [text.encode(), *[(VET + PLAN).encode()] * is_kept]
+
+
+def test_a_binary_save_with_a_lost_record_keeps_the_edit_of_the_keys_own_version(
+    call: NodeClient, dav: Dav
+) -> None:
+    key, reads = call.here.make_key()[0], call.here.node.files.dav_reads
+    dav("PUT", "/doc", b"\0first", token=key)
+    reads.pending.discard(reads.pending.batch())
+    put(call, "/doc", b"\0ada")
+    dav("PUT", "/doc", b"\0bob", token=key)
+    assert conflict_contents(call) == [b"\0bob", b"\0ada"]
+
+
+def test_a_key_that_may_not_read_learns_nothing_about_earlier_texts(
+    call: NodeClient, dav: Dav
+) -> None:
+    put(call, "/doc", PLAN.encode())
+    put(call, "/doc", (VET + PLAN).encode())
+    dav("PUT", "/doc", PLAN.encode(), token=call.here.key(("/**", "c-u-----")))
+    assert conflict_contents(call) == [PLAN.encode()]
+
+
 def client_at_address(call: NodeClient, address: str, key: str) -> Callable[..., int]:
     client = client_of(call.here.app, address)
     headers = {"authorization": f"Bearer {key}"}
@@ -234,6 +342,16 @@ def test_client_is_identified_by_its_key_not_its_address(call: NodeClient) -> No
     put(call, "/doc", b"ada")
     train("PUT", b"bob")
     assert conflict_contents(call) == [b"bob", b"ada"]
+
+
+def test_two_devices_with_one_key_keep_each_others_edits(call: NodeClient) -> None:
+    key, _ = call.here.make_key()
+    laptop, phone = (client_at_address(call, one, key) for one in ("192.0.2.5", "192.0.2.6"))
+    laptop("PUT", PLAN.encode())
+    phone("GET")
+    laptop("PUT", (VET + PLAN).encode())
+    phone("PUT", (PLAN + HIKE).encode())
+    assert conflict_contents(call) == [(PLAN + HIKE).encode(), (VET + PLAN).encode()]
 
 
 @pytest.mark.usefixtures("unread_edit")

@@ -10,13 +10,14 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, NoReturn
 
+from msgspec.structs import replace
 from starlette.responses import Response
 
 from aeorsync.core.auth.access import Op, not_found_error
 from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.restore_marker import RESTORED_BASE
-from aeorsync.core.versions import Kind, clamp_mtime
+from aeorsync.core.versions import Content, Kind, clamp_mtime
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
@@ -47,6 +48,7 @@ from aeorsync.node.api.dav.preconditions import (
 )
 from aeorsync.node.api.dav.resources import parse_dav_path, reject_symlink_ancestor
 from aeorsync.node.api.dav.saves import ClientReads, SourceFile, commit_or_warn_once
+from aeorsync.node.api.dav.stale_saves import StaleSave
 from aeorsync.node.api.device_names import device_of
 from aeorsync.node.api.files import uploads
 from aeorsync.node.api.files.change_groups import prepare_if_large
@@ -99,6 +101,21 @@ class _PutOperation:
     # the next batch, which is cheaper. Later records are stored in the write's own commit, because
     # a stale record would cause a conflict after a crash.
     first_read_record: ReadRecord | None = field(default=None, init=False)
+    stale: StaleSave | None = field(default=None, init=False)
+
+    async def examine(self, conditions: Conditions, save: bytes | Content) -> Conditions:
+        """Compare the file with earlier versions, which would take too long in the writer."""
+
+        def compare() -> Conditions:
+            with self.call.node.tree.view() as view:
+                client = ClientReads(self.call, view, self.began_ms)
+                self.stale = client.find_stale_save(view, self.path, save)
+                if self.stale is None:
+                    return conditions
+                base = self.stale.narrow_base(conditions.base, view.visible_at(self.path))
+            return replace(conditions, base=base)
+
+        return await self.call.node.limits.walks.run(compare, self.call.memory.owner)
 
     def write(self, draft: Draft, write: Callable[[Draft], WriteResult]) -> WriteResult:
         """Run the checks that depend on the tree, then write. Runs in the writer thread."""
@@ -115,8 +132,8 @@ class _PutOperation:
                 if old.content.size and not old.deleted:
                     replaced_versions.retain_version(draft, key, old)
         client = ClientReads(self.call, draft, self.began_ms)
-        if client.has_record(self.path):
-            version = client.record_write(draft, self.path, version, before)
+        if self.stale is not None or client.has_record(self.path):
+            version = client.record_write(draft, self.path, version, before, self.stale)
             client.save(draft)
             self.first_read_record = None
         else:
@@ -180,7 +197,9 @@ async def put(call: Call, build: uploads.ContentBuilder | None = None) -> Respon
     if b"content-length" not in headers and b"x-expected-entity-length" in headers:
         headers[b"content-length"] = headers[b"x-expected-entity-length"]
     mtime = _read_owncloud_mtime(headers)
-    path, conditions = await run_path_lookups(call, partial(_check_put, call, headers, mtime))
+    path, conditions, may_be_stale = await run_path_lookups(
+        call, partial(_check_put, call, headers, mtime)
+    )
     uploads.reject_unsupported_body(headers)
     upload = UploadRequest(
         path=path,
@@ -198,24 +217,28 @@ async def put(call: Call, build: uploads.ContentBuilder | None = None) -> Respon
             response_headers.append(("X-OC-Mtime", "accepted"))
         return dav_response(201 if put_operation.is_new else 204, response_headers)
 
+    examine = partial(put_operation.examine, conditions) if may_be_stale else None
     reply = await uploads.store_upload(
-        call, headers, upload, make_reply, put_operation.write, build=build
+        call, headers, upload, make_reply, put_operation.write, build=build, examine=examine
     )
     if put_operation.first_read_record is not None:
         call.node.files.dav_reads.add(call.caller.owner, put_operation.first_read_record)
     return reply
 
 
-def _check_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePath, Conditions]:
-    """Return the path that a PUT may write, and the versions that it replaces there."""
+def _check_put(
+    call: Call, headers: Headers, mtime: int | None
+) -> tuple[TreePath, Conditions, bool]:
+    """Return the path of a PUT, the versions that it replaces, and whether it may be stale."""
     with call.node.tree.view() as view:
         gate = WritePreconditions(call, view)
         path = gate.content_path()
         gate.require_writable(path, Op.CREATE, Op.UPDATE)
         existing = view.visible_at(path)
-        base = ClientReads(call, view).base_vector_for_write(
-            path, names_etag=_is_etag_conditional(headers, gate.etags, existing)
-        )
+        client = ClientReads(call, view)
+        names_etag = _is_etag_conditional(headers, gate.etags, existing)
+        base = client.base_vector_for_write(path, names_etag=names_etag)
+        may_be_stale = client.may_have_earlier_version(path, names_etag=names_etag)
         # The desktop app names an ETag for every edit, so without one it has seen no file here.
         if (
             base is None
@@ -228,7 +251,7 @@ def _check_put(call: Call, headers: Headers, mtime: int | None) -> tuple[TreePat
     is_restored = (
         mtime is not None and existing is not None and existing.winner.base == RESTORED_BASE
     )
-    return path, Conditions(base=base, force_new_version=is_restored)
+    return path, Conditions(base=base, force_new_version=is_restored), may_be_stale
 
 
 def _is_etag_conditional(

@@ -41,6 +41,7 @@ from aeorsync.node.api.dav.preconditions import (
 )
 from aeorsync.node.api.dav.resources import parse_address, parse_dav_path, reject_symlink_ancestor
 from aeorsync.node.api.dav.saves import ClientReads, SourceFile, commit_or_warn_once
+from aeorsync.node.api.dav.stale_saves import StaleSave
 from aeorsync.node.api.files.change_groups import prepare_if_large
 from aeorsync.node.api.files.changes import snapshot_before_delete
 from aeorsync.node.api.request.credentials import is_forwarded
@@ -168,6 +169,7 @@ class _MoveOrCopy:
     to: TreePath
     may_overwrite: bool  # whether it may replace an existing entry
     is_move: bool
+    stale: StaleSave | None  # set if it completes a save of an earlier version
 
     @classmethod
     def from_request(cls, call: Call, *, is_move: bool) -> _MoveOrCopy:
@@ -191,10 +193,14 @@ class _MoveOrCopy:
             )
             if is_move or gate.exists(to):
                 reject_symlink_ancestor(view, destination, access)
+            stale, client = None, ClientReads(call, view)
+            if not is_same_entry and client.may_have_earlier_version(to):
+                source = view.visible_at(path)
+                if source is not None and source.winner.is_file and access.may_read(path):
+                    stale = client.find_stale_save(view, to, source.winner.content)
         replaces = call.request.headers.get("overwrite", "T").strip().upper() != "F"
-        return cls(
-            call, path, content_path, destination if is_same_entry else to, replaces, is_move
-        )
+        to = destination if is_same_entry else to
+        return cls(call, path, content_path, to, replaces, is_move, stale)
 
     async def commit(self) -> Response:
         """Make the change, and return the response."""
@@ -243,6 +249,8 @@ class _MoveOrCopy:
         self, client: ClientReads, conflict_copy: ConflictCopy | None, draft: Draft
     ) -> None:
         access, seen = self.call.caller.access, client.base_vector_for_write(self.to)
+        if self.stale is not None:
+            seen = self.stale.narrow_base(seen, draft.live(self.to))
         if self.is_move:
             policies = self.call.node.repository.policies.table
             moves.move(
@@ -286,7 +294,10 @@ class _MoveOrCopy:
             visible = draft.live(to)
             if visible is None or not draft.is_edited(to_key(to)):
                 continue
-            client.record_write(draft, to, visible.winner, before if to == self.to else None)
+            if to == self.to:
+                client.record_write(draft, to, visible.winner, before, self.stale)
+            else:
+                client.record_write(draft, to, visible.winner, None)
             if source is not None:
                 client.record_move(draft, source, to)
         client.save(draft)

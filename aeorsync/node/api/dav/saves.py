@@ -13,7 +13,8 @@ someone else has changed the file since:
                                                    client writes to the path within
                                                    `SAVE_WINDOW_MS`
 
-A client that has not read the file simply replaces or deletes it.
+A read may have been a preview, and a record can be lost. `api.dav.stale_saves` therefore also
+compares the content of a write. A client that has not read the file simply deletes it.
 
 If the file or its folder was archived since the read, and another one has taken its name, the
 write is kept, and suspends the shares of that newcomer (`Bindings.guard_late_write`).
@@ -33,10 +34,13 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.plurals import join_first
 from aeorsync.core.replication.knowledge import merge_vectors
-from aeorsync.core.versions import Entry, Kind, Vector, Version, covers
+from aeorsync.core.text_origin import MAX_EARLIER_VERSIONS
+from aeorsync.core.versions import Content, Entry, Kind, Vector, Version, covers
 from aeorsync.errors import DeniedError
 from aeorsync.node.api.dav.clients import user_agent_digest
 from aeorsync.node.api.dav.conflict_copies import conflict_copies_of
+from aeorsync.node.api.dav.stale_saves import StaleSave, find_stale_save
+from aeorsync.node.api.request.credentials import client_address
 from aeorsync.node.api.web.endpoint import Call
 from aeorsync.node.storage.changes import backups
 from aeorsync.node.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
@@ -48,14 +52,18 @@ from aeorsync.node.storage.commit.resolved_conflicts import (
 )
 from aeorsync.node.storage.records.dav_reads import (
     MAX_CONTEXT,
+    NO_EARLIER_CONTENTS,
     DisplacedVersions,
+    EarlierContents,
     ReadBeforeWrite,
     ReadRecord,
     ReadTable,
     SeenVersion,
     digest,
 )
+from aeorsync.node.storage.snapshots.history import readable_past
 from aeorsync.node.storage.tree.move_records import EntryReader
+from aeorsync.node.storage.tree.views import View
 from aeorsync.runtime.blocking import await_result
 
 SAVE_WINDOW_MS: Final = 15 * 60_000
@@ -129,7 +137,11 @@ class ClientReads:
         if is_reread and (before := self._version_known_to_client(last)).content != seen.content:
             reread = ReadBeforeWrite(self._now_ms, before)
         read = self._new_record(
-            file, seen, reread=reread, displaced=self._displaced_versions(path)
+            file,
+            seen,
+            reread=reread,
+            displaced=self._displaced_versions(path),
+            earlier=self._earlier_contents(seen, last),
         )
         is_same = replace(last, at_ms=read.at_ms) == read
         return None if is_same and self._is_recent(last.at_ms, _RECORD_REFRESH_MS) else read
@@ -155,6 +167,32 @@ class ClientReads:
         # Conflict copies are files of their own to the client, so they stay.
         has_copies = visible.losers and conflict_copies_of(self._call.node, self._entries, path)
         return visible.winner.context if names_etag or has_copies else None
+
+    def may_have_earlier_version(self, path: TreePath, *, names_etag: bool = False) -> bool:
+        """Whether a write may come from a version that its base does not name."""
+        if (read := self._last_read(path)) is not None:
+            return bool(read.earlier.digests) and not self._has_replaced_earlier(read)
+        visible = live_versions(self._entries.entry(to_key(path)))
+        if visible is None or names_etag:
+            return False
+        return visible.winner.is_file and visible.winner.author != self._call.intent.author
+
+    def find_stale_save(
+        self, view: View, path: TreePath, save: bytes | Content
+    ) -> StaleSave | None:
+        """Compare a write with the versions that the client has had, or may have had."""
+        access = self._call.caller.access
+        visible = view.visible_at(path)
+        kept = [one.version for one in readable_past(view, path, access)]
+        kept += [] if visible is None else [visible.winner]
+        kept = [one for one in kept if one.is_file] if access.may_read(path) else []
+        if (read := self._last_read(path)) is None:
+            return find_stale_save(self._call, save, kept, is_read=False)
+        by_digest = {self._content_digest(one): one for one in kept}
+        first, *later = (by_digest.get(one) for one in (*read.earlier.digests, read.seen.content))
+        # An empty file is only the first step of a save.
+        later = [one for one in later if one is None or one.content.size]
+        return find_stale_save(self._call, save, [first, *later], is_read=True)
 
     # Deleting and moving
 
@@ -203,7 +241,11 @@ class ClientReads:
         seen = self._version_known_to_client(source.read_record)
         self._table.put(
             self._new_record(
-                source.read_record.file, seen, removed_ms=self._now_ms, displaced=displaced
+                source.read_record.file,
+                seen,
+                removed_ms=self._now_ms,
+                displaced=displaced,
+                earlier=self._earlier_contents(seen, source.read_record),
             )
         )
 
@@ -214,20 +256,34 @@ class ClientReads:
         return self._last_read(path) is not None
 
     def record_write(
-        self, draft: Draft, path: TreePath, version: Version, before: Entry | None
+        self,
+        draft: Draft,
+        path: TreePath,
+        version: Version,
+        before: Entry | None,
+        stale: StaleSave | None = None,
     ) -> Version:
         """Complete a save with the version just written over ``before``; return the final one."""
         if not version.is_file:
             return version
         version = self.preserve_mode(draft, path, version, before)
         version = self._guard_late_write(draft, path, version)
+        if stale is not None:
+            version = stale.keep_both(draft, path, version)
         displaced = self._displaced_versions(path)
         # Many programs create an empty file first, and send the content later.
         if displaced is not None and version.content.size:
             self._restore_displaced(draft, path, version, displaced)
             displaced = None
         seen, last = self._to_seen_version(version), self._last_read(path)
-        read = self._new_record(self._path_digest(path), seen, displaced=displaced)
+        earlier = NO_EARLIER_CONTENTS
+        if last is not None:
+            # An empty file is only the first step of a save.
+            address = self._address() if version.content.size else last.earlier.replaced_from
+            earlier = EarlierContents(_digests_before(seen, last), address)
+        read = self._new_record(
+            self._path_digest(path), seen, displaced=displaced, earlier=earlier
+        )
         if last is None or replace(last, at_ms=read.at_ms) != read:
             self._table.put(read)
         return version
@@ -304,7 +360,9 @@ class ClientReads:
     def _allow_deletion(self, file: bytes, contents: bytes) -> None:
         if (read := self._last_read_by_digest(file)) is not None:
             self._table.put(
-                self._new_record(file, read.seen, reread=read.reread, deletable=contents)
+                self._new_record(
+                    file, read.seen, reread=read.reread, deletable=contents, earlier=read.earlier
+                )
             )
 
     # Records
@@ -326,6 +384,21 @@ class ClientReads:
     def _displaced_versions(self, path: TreePath) -> DisplacedVersions | None:
         found = next((one.displaced for one in self._all_reads(self._path_digest(path))), None)
         return found if found is not None and self._is_recent(found.at_ms) else None
+
+    def _earlier_contents(self, seen: SeenVersion, last: ReadRecord) -> EarlierContents:
+        """Return what the client may still have open, once it has received another version."""
+        if seen.content == last.seen.content:
+            return last.earlier
+        if self._has_replaced_earlier(last):
+            return EarlierContents((last.seen.content,))
+        return EarlierContents(_digests_before(seen, last))
+
+    def _has_replaced_earlier(self, read: ReadRecord) -> bool:
+        """Whether this device has saved over the earlier contents. Another one may have them."""
+        return read.earlier.replaced_from == self._address()
+
+    def _address(self) -> bytes:
+        return digest(self._secret, client_address(self._call.request.scope).encode())
 
     def _new_record(self, file: bytes, seen: SeenVersion, **fields: object) -> ReadRecord:
         """Return a record that is later than all others of its path, whatever the clocks say."""
@@ -392,6 +465,12 @@ class ClientReads:
 
     def _is_recent(self, at_ms: int, span_ms: int = SAVE_WINDOW_MS) -> bool:
         return abs(self._now_ms - at_ms) <= span_ms
+
+
+def _digests_before(seen: SeenVersion, last: ReadRecord) -> tuple[bytes, ...]:
+    """Return the digests of a record's contents, except the one that follows them."""
+    digests = [one for one in (*last.earlier.digests, last.seen.content) if one != seen.content]
+    return tuple(digests[-MAX_EARLIER_VERSIONS:])
 
 
 def _load_displaced_versions(

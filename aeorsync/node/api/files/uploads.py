@@ -10,12 +10,13 @@ import asyncio
 import hashlib
 import re
 from binascii import Error, a2b_base64, a2b_hex
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Final, Protocol
 
 import msgspec
 from msgspec import UNSET
+from msgspec.structs import replace
 from starlette.responses import Response
 
 from aeorsync.core import modes, paths
@@ -258,12 +259,15 @@ async def store_upload[Reply: Response](
     write_wrapper: WriteWrapper | None = None,
     *,
     build: ContentBuilder | None = None,
+    examine: Callable[[bytes | Content], Awaitable[Conditions]] | None = None,
 ) -> Reply:
     """Receive a file and commit it as a new version, unless nothing would change.
 
     ``make_reply`` receives the new version, its entry, and the discarded versions.
     ``write_wrapper`` writes the version and anything else that belongs in the same commit. It also
-    runs as a dry run before a large body is sent, to reject the upload early.
+    runs as a dry run before a large body is sent, to reject the upload early. ``examine`` receives
+    the file before the commit: its bytes if it is small, or else its stored content. It returns
+    the conditions of the write.
     """
     call.transfer_paths.append(request.path)
     if build is None:
@@ -275,6 +279,10 @@ async def store_upload[Reply: Response](
     else:
         await _precheck_upload(call, request, write_wrapper, 0)  # its parts are stored already
         head, get_content = await _build_file(call, build)
+    if examine is not None:
+        is_whole = build is None and len(head) <= MAX_SMALL_BODY
+        conditions = await examine(head if is_whole else get_content())
+        request = replace(request, conditions=conditions)
     operation = _write_operation(
         call, request, write_wrapper, get_content, request.media_type(head)
     )

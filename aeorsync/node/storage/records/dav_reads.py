@@ -71,6 +71,16 @@ class DisplacedVersions(msgspec.Struct, frozen=True, array_like=True, gc=False):
     moved_to: bytes  # digest of their new path; empty if they were deleted
 
 
+class EarlierContents(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The contents that a client has had before its latest one, and may still have open."""
+
+    digests: tuple[bytes, ...] = ()  # oldest first
+    replaced_from: bytes = b""  # digest of its address, if it has replaced them by a write
+
+
+NO_EARLIER_CONTENTS: Final = EarlierContents()
+
+
 class ReadRecord(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The record of one program's last access to one path."""
 
@@ -82,6 +92,7 @@ class ReadRecord(msgspec.Struct, frozen=True, array_like=True, gc=False):
     removed_ms: int = 0  # when the client deleted the file or moved it away; 0 if it did not
     displaced: DisplacedVersions | None = None
     deletable: bytes = b""  # digest of unread contents that the client may delete nevertheless
+    earlier: EarlierContents = NO_EARLIER_CONTENTS
 
 
 type ReadBatch = dict[tuple[bytes, bytes], tuple[ReadRecord, ...]]
