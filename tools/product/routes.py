@@ -45,11 +45,10 @@ def typed_time(at_ms: int) -> str:
 
 
 class ReadResult(NamedTuple):
-    """The bytes of a file, its ETag, and whether the response said that it is in conflict."""
+    """The bytes of a file, and its ETag."""
 
     body: bytes
     etag: str = ""
-    is_in_conflict: bool = False
 
 
 class Route:
@@ -92,10 +91,7 @@ class HttpRoute(Route):
 
     def read(self, path: str, fork: str | None = None) -> ReadResult:
         response = self.call("GET", f"/files{path}", params={"fork": fork} if fork else None)
-        headers = response.headers
-        return ReadResult(
-            response.content, headers.get("etag", ""), "x-aeorsync-conflict" in headers
-        )
+        return ReadResult(response.content, response.headers.get("etag", ""))
 
     def save(self, path: str, body: bytes, base: str, fork: str | None = None) -> None:
         headers, params = {"X-AeorSync-Base": base or '""'}, {"fork": fork} if fork else None
@@ -183,7 +179,7 @@ class LibraryRoute(Route):
 
     def read(self, path: str, fork: str | None = None) -> ReadResult:
         entry = _refusing(self.client.stat, path, fork=fork)
-        return ReadResult(_refusing(self.client.read, path, fork=fork), entry.etag, entry.conflict)
+        return ReadResult(_refusing(self.client.read, path, fork=fork), entry.etag)
 
     def save(self, path: str, body: bytes, base: str, fork: str | None = None) -> None:
         _refusing(self.client.put, path, body, base=base, fork=fork)

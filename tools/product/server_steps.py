@@ -29,12 +29,9 @@ _MOST_LINKS: Final = 3
 def open_file(world: World, route: Route, path: str) -> None:
     if kind_at(world.trees[route.node], path) == "file":
         with suppress(RefusedError):
-            body, etag, is_in_conflict = route.read(f"{TOP}/{path}")
+            body, etag = route.read(f"{TOP}/{path}")
             world.require_no_secret(route.name, body, is_limited=route.is_limited)
             read = route.opened.get(path, ("", set()))[1] | {digest(body)}
-            if is_in_conflict:
-                # The ETag covers all sides (a stated limit), so this person reads all of them.
-                read |= hashes_of(versions_in(world.trees[route.node], path))
             route.opened[path] = etag, read
             world.cover(route.name, [path])
 
@@ -274,8 +271,8 @@ def fork_save(world: World, route: Route, path: str) -> None:
         read = versions
     elif world.step_number % 3:
         with suppress(RefusedError):
-            seen, base, is_in_conflict = route.read(full, _FORK)
-            read = versions if is_in_conflict else {(digest(seen), path)}
+            seen, base = route.read(full, _FORK)
+            read = {(digest(seen), path)}
     body = world.model.contents.new()
     if attempt(world, route, [], lambda: route.save(full, body, base, _FORK))[0]:
         fork.replaced |= read

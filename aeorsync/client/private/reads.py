@@ -108,7 +108,8 @@ class PrivateReadCalls(BaseClient):
             if follow
             else self.store.look_up(full_path, state)
         )
-        return replace(found.require_authentic().entry, path=full_path, name=paths.name(full_path))
+        entry = found.require_authentic().read_entry
+        return replace(entry, path=full_path, name=paths.name(full_path))
 
     async def real_path(self, path: str, snapshot: str | None, fork: str | None) -> str:
         """Return the path with symbolic links resolved."""
@@ -162,8 +163,9 @@ class PrivateReadCalls(BaseClient):
         ).require_authentic()
         if found.entry.is_folder:
             raise BadRequestError(f"{full_path} is a directory, not a file")
-        require_etag_match(found.entry, if_match)
-        entry = replace(found.entry, path=full_path, name=paths.name(full_path))
+        if if_match != found.winner_etag:
+            require_etag_match(found.entry, if_match)
+        entry = replace(found.read_entry, path=full_path, name=paths.name(full_path))
         pieces = await self.store.verified_pieces(found)
         download = PrivateDownload(entry, self.store.key, pieces, start, stop)
         try:

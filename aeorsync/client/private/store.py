@@ -86,6 +86,12 @@ class StoredVersion(NamedTuple):
     pieces_hash: bytes = b""  # `Seal.pieces`
     stored_bytes: bytes | None = None  # all stored bytes, if they were read
     offsets: PieceOffsets | None = None  # `Seal.offsets`
+    winner_etag: str | None = None  # in a conflict, the ETag that does not cover the losers
+
+    @property
+    def read_entry(self) -> Entry:
+        """The entry for a caller that gets only this version, and so may replace no other."""
+        return replace(self.entry, etag=self.winner_etag) if self.winner_etag else self.entry
 
     def require_authentic(self) -> StoredVersion:
         """Return this version, or raise an exception if it failed authentication."""
@@ -193,7 +199,8 @@ class EncryptedStore:
                 listed.losers or self.is_replayed(path, listed)
             ):
                 return found._replace(
-                    entry=entry_from_listing(self.mark_if_replayed(listed), found.entry)
+                    entry=entry_from_listing(self.mark_if_replayed(listed), found.entry),
+                    winner_etag=listed.base,
                 )
         return found
 

@@ -585,3 +585,33 @@ def test_key_cannot_resolve_a_conflict_with_a_folder_of_hidden_files(
     token = call.here.key(("/auto/both/hidden", "--------"), ("/auto/**", "crudl---"))
     for path in ("/auto/alone", "/auto/both"):
         assert resolve_conflict(call, path, token, pick="winner").status_code == 404, path
+
+
+READ_ETAGS = {
+    "GET": lambda call: call("GET", "/files/a").headers["etag"],
+    "HEAD": lambda call: call("HEAD", "/files/a").headers["etag"],
+    "listing": lambda call: call.json("GET", "/files")["items"][0]["etag"],
+}
+
+
+@pytest.mark.parametrize("read_etag", READ_ETAGS.values(), ids=READ_ETAGS)
+def test_a_write_with_the_etag_of_a_read_keeps_the_side_that_was_not_read(
+    call: NodeClient, read_etag: Any
+) -> None:
+    create_conflict(call)
+    tag = read_etag(call)
+    refused = call("PUT", "/files/a", content=b"edited", headers={"If-Match": tag})
+    assert (refused.status_code, "in conflict" in refused.text) == (412, True)
+    call("PUT", "/files/a", content=b"edited", headers={"X-AeorSync-Base": tag})
+    sides = {call("GET", one["href"]).content for one in get_conflict(call)["versions"]}
+    assert sides == {b"loser", b"edited"}
+
+
+def test_the_etag_of_a_conflict_matches_a_read_and_resolves_with_a_write(call: NodeClient) -> None:
+    create_conflict(call)
+    whole = {"If-Match": get_conflict(call)["etag"]}
+    read = call("GET", "/files/a", headers=whole)
+    cached = call("GET", "/files/a", headers={"If-None-Match": read.headers["etag"]})
+    assert (cached.status_code, cached.headers["x-aeorsync-conflict"]) == (304, "true")
+    call("PUT", "/files/a", content=b"merged", headers=whole)
+    assert (call.read("/a"), conflict_paths(call)) == (b"merged", [])

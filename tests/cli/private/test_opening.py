@@ -319,6 +319,17 @@ def test_a_private_conflict_is_merged_without_sending_its_text(run, root, diary,
     assert b"SECRET" not in wire.captured
 
 
+def test_a_write_with_the_etag_of_a_private_read_keeps_the_unread_side(root, diary, tmp_path):
+    path = f"{root}/plan.txt"
+    base = diary.put(path, b"first").etag
+    for text in (b"loser", b"winner"):
+        diary.put(path, text, base=base)
+    diary.get(path, tmp_path / "plan.txt")
+    diary.put(path, (tmp_path / "plan.txt").read_bytes() + b", edited", base=diary.stat(path).etag)
+    sides = {diary.read(path, version=one.id) for one in diary.conflict(path).versions}
+    assert sides == {b"loser", b"winner, edited"}
+
+
 def test_sync_says_merged_after_a_private_merge(run, root, diary, here, wire):
     path = f"{root}/list.txt"
     base = diary.put(path, b"a\nb\nc\n").etag

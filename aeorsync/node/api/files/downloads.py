@@ -373,8 +373,10 @@ def is_from_browser(headers: etag_headers.Headers) -> bool:
 
 def _entry_validators(node: Node, found: ResolvedEntry, entry: Entry) -> Validators:
     is_dated = found.path == found.requested_path and node.is_current_tree
-    tag = etag_headers.etag(node, found.path, entry)
-    return Validators(tag, entry.last_modified_s if is_dated else None)
+    tag = etag_headers.etag_of_read(node, found.path, entry)
+    whole = tag if len(entry.versions) == 1 else etag_headers.etag(node, found.path, entry)
+    changed = entry.last_modified_s if is_dated else None
+    return Validators(tag, changed, conflict_tag="" if whole == tag else whole)
 
 
 def version_response(

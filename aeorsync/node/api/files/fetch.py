@@ -470,7 +470,7 @@ def _stream_paths_response(
                 mtime=version.mtime // NS_PER_MS,
                 content_type=version.media_type,
                 content_hash=version.content.hash.hex(),
-                etag=etag_headers.etag(node, planned.path, planned.entry),
+                etag=etag_headers.etag_of_read(node, planned.path, planned.entry),
             )
             yield from _stream_with_content(reader, planned, encode_json(metadata))
         before = b","
@@ -517,7 +517,7 @@ def _to_fetched_item(node: Node, planned: _PlannedItem) -> FetchedItem:
         mtime=version.mtime // NS_PER_MS,
         content_type=version.media_type,
         content_hash=version.content.hash.hex(),
-        etag=etag_headers.etag(node, planned.path, planned.entry),
+        etag=etag_headers.etag_of_read(node, planned.path, planned.entry),
         range=span,
         source_size=version.content.size,
         encoding=item.encoding,

@@ -406,7 +406,7 @@ def listing_item(node: Node, row: Child, access: Access) -> Item:
         updated_at=version.updated,
         content_type=version.media_type if is_file else None,
         content_hash=version.content.hash.hex() if is_file else None,
-        etag=etag_headers.etag(node, row.path, row.entry),
+        etag=etag_headers.etag_of_read(node, row.path, row.entry),
         mtime=version.mtime // NS_PER_MS,
         executable=version.executable,
         conflict=row.is_conflict and node.repository.policies.at(row.path).needs_manual_resolution,

@@ -100,7 +100,7 @@ async def get(call: Call) -> Json[LinkReply]:
     version = None if entry is None else visible_versions(entry).winner
     if entry is None or version is None or not version.is_symlink:
         raise _no_symlink_error(path)
-    tag = etag_headers.etag(call.node, path, entry)
+    tag = etag_headers.etag_of_read(call.node, path, entry)
     reply = _describe_symlink(call.node, path, version, entry, tag)
     return json_response(reply, 200, {"ETag": tag})
 

@@ -27,7 +27,9 @@ import msgspec
 from starlette.responses import Response
 
 from aeorsync.core import etags
+from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath
+from aeorsync.core.private.layout import SEALED_TYPE
 from aeorsync.core.versions import Entry, Vector, Version
 from aeorsync.errors import BadRequestError, PreconditionError
 from aeorsync.node.api.bodies.streaming import FileResponse
@@ -66,8 +68,20 @@ VALIDATOR_HEADERS = (
 
 
 def etag(node: Node, path: TreePath, entry: Entry) -> str:
-    """Return the ETag of a path, quotes included."""
+    """Return the ETag of all versions at a path, quotes included."""
     return _format_etag(node, path, entry.context)
+
+
+def etag_of_read(node: Node, path: TreePath, entry: Entry) -> str:
+    """Return the ETag for a caller that gets only the winner, so that its write keeps the losers.
+
+    A private folder's clients compare this ETag with that of a diff, and narrow it themselves.
+    """
+    if len(entry.versions) > 1:
+        visible = node.repository.apply_conflict_policy(path, visible_versions(entry))
+        if visible.losers and visible.winner.media_type != SEALED_TYPE:
+            entry = Entry(tuple(one for one in entry.versions if one not in visible.losers))
+    return etag(node, path, entry)
 
 
 def write_conditions(node: Node, path: TreePath, headers: Headers) -> Conditions:
@@ -141,6 +155,7 @@ class Validators(msgspec.Struct, frozen=True):
     # Whether ``changed`` is a user-supplied date. An older file may then replace a newer one, so
     # only an equal date means that nothing has changed.
     is_date_user_supplied: bool = False
+    conflict_tag: str = ""  # the ETag of all sides of a conflict, if ``tag`` covers only one
 
     def response_headers(self, now_ms: int) -> RawHeaders:
         """Return the ``ETag`` and ``Last-Modified`` response headers."""
@@ -159,7 +174,9 @@ class Validators(msgspec.Struct, frozen=True):
         if self._matches(headers, b"if-match", b"if-unmodified-since") is False:
             raise PreconditionError("the entry does not satisfy If-Match or If-Unmodified-Since")
         if self._matches(headers, b"if-none-match", b"if-modified-since"):
-            return FileResponse(304, [(b"etag", self.tag.encode())])
+            # A cached response may be from before the conflict.
+            conflict = [(b"x-aeorsync-conflict", b"true")] if self.conflict_tag else []
+            return FileResponse(304, [(b"etag", self.tag.encode()), *conflict])
         return None
 
     def requested_range(self, headers: Headers, size: int) -> tuple[int, int] | None:
@@ -184,7 +201,7 @@ class Validators(msgspec.Struct, frozen=True):
             return self.changed is not None and parse_date(text) == self.changed
 
     def _has_etag_in(self, tags: ETags) -> bool:
-        return self.tag in map(format_etag, tags.names())
+        return not {self.tag, self.conflict_tag}.isdisjoint(map(format_etag, tags.names()))
 
     def _matches(self, headers: Headers, by_tag: bytes, by_date: bytes) -> bool | None:
         """Whether the ETag header, or else the date header, matches. None if neither is set."""

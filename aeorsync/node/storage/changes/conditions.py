@@ -10,7 +10,7 @@ from typing import Literal
 
 import msgspec
 
-from aeorsync.core.merge import VisibleVersions
+from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.core.versions import Entry, Vector, Version, covers
 from aeorsync.errors import BadRequestError, PreconditionError
@@ -51,7 +51,9 @@ def check_preconditions(draft: Draft, path: TreePath, conditions: Conditions) ->
     live = entry if draft.live(path) is not None else None
     current = None if live is None else live.context
     if conditions.if_match is not None and not _matches_etags(current, conditions.if_match):
-        raise PreconditionError(f"{path} does not match If-Match; nothing was changed")
+        has_losers = live is not None and visible_versions(live).losers
+        hint = ". It is in conflict, and only the conflict's ETag matches" if has_losers else ""
+        raise PreconditionError(f"{path} does not match If-Match; nothing was changed{hint}")
     if conditions.if_none_match is not None and _matches_etags(current, conditions.if_none_match):
         raise PreconditionError(f"{path} exists and matches If-None-Match; nothing was changed")
     if (

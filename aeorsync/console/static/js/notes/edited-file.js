@@ -45,7 +45,7 @@ export class EditedFile {
     const draft = JSON.parse(sessionStorage.getItem(draftKey(path)) ?? "null");
     if (draft) return new EditedFile(path, draft.base, draft.source);
     const response = await sendRequest("GET", fileUrl(path, { nofollow: "true" }));
-    // The ETag covers all versions of a conflict, so a save would discard those that the user has not seen.
+    // The editor shows only one of the versions.
     if (response.headers.has("X-AeorSync-Conflict")) throw new Error(t`This file has a conflict. Resolve it before editing.`);
     return new EditedFile(path, await readVersion(response));
   }
