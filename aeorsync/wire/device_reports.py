@@ -9,7 +9,7 @@ from typing import Annotated, Final
 from uuid import UUID
 
 import msgspec
-from msgspec import Meta
+from msgspec import UNSET, Meta, UnsetType
 
 from aeorsync.core import paths
 from aeorsync.errors import AeorError
@@ -144,10 +144,12 @@ class ReportReply(msgspec.Struct, frozen=True):
 
     Attributes:
         attention: What needs the caller's attention, as in ``GET /attention``.
+        damage: As in the response to `POST /sync/diff`.
     """
 
     ok: bool = True
     attention: list[AttentionItem] = []
+    damage: str | UnsetType = UNSET
 
 
 class ReceivedReport(RequestBody, kw_only=True):

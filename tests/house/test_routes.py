@@ -58,7 +58,7 @@ def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> 
     of_peers = {"diff", "seen", "chunks", "offer", "offer/chunks", "nodes", "clock", "wake"}
     of_peers |= {"search", "join", "leave", "repair", "trigger", "stop", "exposure", "sources"}
     of_peers |= {"cycles", "joining", "holding", "locate", "trash", "fetch-past", "device-reports"}
-    of_peers |= {"node-reports"}
+    of_peers |= {"damaged", "node-reports"}
     care = {"/versions/import", "/system/repair", "/system/gc", "/system/rotations"}
     care |= {"/operations"}  # for third-party clients without this header
     consoles = {"nodes/add", "nodes/remove", "replicate", "stop"}

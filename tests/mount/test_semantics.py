@@ -18,8 +18,17 @@ from aeorsync.wire.limits import KIB, MIB
 from tests.mount.places import Place, error_of, files_in, names_in, place_on, read_or_none
 from tests.support.nodes.idle import await_idle
 from tests.support.nodes.processes import NodeProcess, wait_until
+from tests.support.processes.patches import patched
 
 LARGE = random.Random(1).randbytes(3 * MIB)
+EVERYTHING_PROVEN = """
+from aeorsync.device.mount import eviction
+
+async def find_proven(_, files):
+    return {synced.content for synced in files.values()}
+
+eviction.find_proven = find_proven
+"""
 plain_only = pytest.mark.parametrize("place", ["plain"], indirect=True)
 
 
@@ -247,6 +256,7 @@ def test_eviction_spares_pinned_open_and_unsent_files(place):
 
 @plain_only
 def test_eviction_spares_an_unsent_edit_of_a_file_that_the_server_has(place):
+    place.mount.environment |= patched(EVERYTHING_PROVEN)  # else nothing is evicted offline
     top = place.start({}, "--cache-size", "1M")
     edited, newer = top / "edited", top / "newer"
     edited.touch()

@@ -1,13 +1,12 @@
 """Keeps the cached blocks and the unpinned local files within the cache size and the disk.
 
-The least recently used go first. A file is evicted only if a read shows that the server has its
-exact content, and no program has it open. Eviction runs between passes, and only after one has
-reached the server.
+The least recently used go first. A file is evicted only if it has the synced content, the server
+has just read its own copy, and no program has the file open. Eviction runs between passes.
 """
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Container, Mapping
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
@@ -15,6 +14,7 @@ from aeorsync.device.folder.disk.file_content import hash_file
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.model import local
 from aeorsync.device.folder.model.local import Fingerprint, SyncedState
+from aeorsync.device.folder.on_demand.proofs import find_proven
 from aeorsync.device.folder.on_demand.state import (
     LocalRules,
     MountBridge,
@@ -26,6 +26,7 @@ from aeorsync.device.mount.cache import BlockCache
 from aeorsync.device.mount.nodes import NodeTable
 from aeorsync.device.mount.overlay import Overlay
 from aeorsync.device.mount.space import DiskSpace
+from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import loop_time
 from aeorsync.runtime.log import get_logger
@@ -38,6 +39,7 @@ _INTERVAL_TO_WORK_RATIO: Final = 20
 _BLOCKED_RETRY_S: Final = 4.0
 _URGENT_INTERVAL_S: Final = 0.5
 _POLL_S: Final = 0.25
+_FILES_PER_PROOF: Final = 200
 _log = get_logger(__name__)
 
 
@@ -112,7 +114,8 @@ class Evictor:
         async with self._between_passes():
             # Counted down, because some disks report freed space only after a while.
             excess = self._excess()
-            for used_ns, path, size in candidates:
+            proofs = _Proofs(self._on_demand, self._state_if_evictable, candidates)
+            for at, (used_ns, path, size) in enumerate(candidates):
                 while excess > 0 and (
                     (oldest := cache.oldest_use_ns) is not None and oldest <= used_ns
                 ):
@@ -122,9 +125,10 @@ class Evictor:
                     await asyncio.sleep(0)
                 if excess <= 0:
                     return
+                await proofs.request_from(at, excess)
                 space.make_room_for_ledger(is_deletion=False)
                 with suppress(PermissionError):  # a read-only directory must not block the rest
-                    if await self._evict_file(path):
+                    if await self._evict_file(path, proofs.contents):
                         excess -= size
                         space.record_evicted(path, size)
                 await asyncio.sleep(0)
@@ -147,13 +151,15 @@ class Evictor:
         finally:
             shortening.cancel()
 
-    async def _evict_file(self, path: str) -> bool:
+    async def _evict_file(self, path: str, proven: Container[bytes]) -> bool:
         """Make a file online-only if nothing can be lost, and return whether it did."""
         ledger = self._overlay.ledger
         ledger.detect_external_writes()
         synced = self._state_if_evictable(path)
-        content = synced and await blocking.run(self._hash, path)
-        if synced is None or content is None:
+        if synced is None or synced.content not in proven:
+            return False
+        content = await blocking.run(self._hash, path)
+        if content is None:
             return False
         async with self._overlay.changing():
             if self._state_if_evictable(path) != synced:
@@ -201,6 +207,44 @@ class Evictor:
             self._on_demand.report_changes([(FileChange.CHANGED, path)])
             return None
         return synced
+
+
+class _Proofs:
+    """Has the server read the candidates of one eviction, a batch ahead of their removal.
+
+    Attributes:
+        contents: The hashes of the files that the server has read intact.
+    """
+
+    def __init__(
+        self,
+        on_demand: MountBridge,
+        state_if_evictable: Callable[[str], SyncedState | None],
+        candidates: list[tuple[int, str, int]],
+    ) -> None:
+        self.contents: set[bytes] = set()
+        self._on_demand = on_demand
+        self._state_if_evictable = state_if_evictable
+        self._candidates = candidates
+        self._next = 0
+
+    async def request_from(self, at: int, wanted_bytes: int) -> None:
+        """Cover the candidate at an index, and as many following ones as are likely to go."""
+        if at < self._next:
+            return
+        batch: dict[str, SyncedState] = {}
+        for _, path, size in self._candidates[at : at + _FILES_PER_PROOF]:
+            self._next += 1
+            if (synced := self._state_if_evictable(path)) is not None:
+                batch[path] = synced
+                wanted_bytes -= size
+            if wanted_bytes <= 0:
+                break
+        try:
+            if batch:
+                self.contents |= await find_proven(self._on_demand, batch)
+        except AeorError, TimeoutError:  # the passes report that, and the files stay
+            self._next = len(self._candidates)
 
 
 def _unpinned_files(ledger: Ledger, opened_ns: Mapping[str, int]) -> list[tuple[int, str, int]]:

@@ -108,7 +108,7 @@ from aeorsync.node.api.files import (
     zip_download,
 )
 from aeorsync.node.api.forwarding import forward_for_repair, forward_if_needed
-from aeorsync.node.api.operations import gc_endpoint, health, metrics, stats, tasks
+from aeorsync.node.api.operations import damaged, gc_endpoint, health, metrics, stats, tasks
 from aeorsync.node.api.public_links import link_pages, link_uploads
 from aeorsync.node.api.queries import queries
 from aeorsync.node.api.request import (
@@ -182,6 +182,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
         ),
         *(diff, seen_versions, items, chunks, sources, push, comparisons, peers, cycles, status),
         *(members, certificates, policies, joining, roles, placement, diverged, rotations),
+        damaged,
         *(deleted_paths, absence, orphans, conflicts, events, peer_events, device_reports),
         *(reading, dav_changes, moving, proppatch, locking),
         *(addresses, port_mapping, public_address, suspensions, attention, safety, node_reports),

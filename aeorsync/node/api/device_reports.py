@@ -4,6 +4,7 @@ from typing import Final
 from uuid import UUID
 
 from aeorsync.node.api.attention.listing import list_for_report
+from aeorsync.node.api.operations.damaged import damage_token
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.request.credentials import caller_node_id
 from aeorsync.node.api.web.endpoint import Audience, Call, Json, Routes, json_response
@@ -33,7 +34,8 @@ async def receive_report(call: Call) -> Json[ReportReply]:
     received, now = add_report(call, request.report), Now.read(node.wall)
     if request.known_folders is not None:
         node.member.device_reports.forget_obsolete(received, set(request.known_folders), now)
-    return json_response(ReportReply(attention=await list_for_report(call)))
+    attention = await list_for_report(call)
+    return json_response(ReportReply(attention=attention, damage=await damage_token(call)))
 
 
 @routes.add("POST", "/sync/device-reports", request=ExchangeRequest)

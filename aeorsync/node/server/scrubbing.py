@@ -4,7 +4,7 @@
 
     peers             immediately, and later `cluster.content_fetcher`
     the backup        `server.backup_repair`
-    synced folders    their clients learn of it from `api.sync.damaged`
+    synced folders    their clients learn of it from `api.operations.damaged`
 """
 
 import asyncio

@@ -1,22 +1,29 @@
 """A node finds damage that nobody has read, and repairs it from a peer or from its backup."""
 
 import json
+import os
 import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from aeorsync.core.times import DAY_MS, DAY_S
+from tests.support.commands.processes import SOON
 from tests.support.nodes.idle import await_idle
-from tests.support.nodes.processes import NodeProcess, await_peer_connections, wait_until
+from tests.support.nodes.processes import NodeProcess, await_peer_connections, mesh, wait_until
 from tests.support.processes.patches import patched
 from tests.support.seeded import seeded_bytes
 from tests.support.storage.rot import rot
 from tests.support.timing.clock import skewed
 
 PHOTO = seeded_bytes(300_000)
+QUICK_FETCH = (
+    "import aeorsync.node.cluster.content_fetcher as fetcher\n"
+    "fetcher.RESTORE_PAUSE_S = fetcher.MAX_RESTORE_PAUSE_S = 0.1"
+)
 QUICK_REPAIR = "import aeorsync.node.server.backup_repair as repair; repair._POLL_S = 0.1"
 
 
@@ -75,10 +82,7 @@ def test_unread_damage_is_repaired_from_a_peer(node: NodeProcess, tmp_path: Path
         peer.stop()
         node.stop()
         rot(node.data, PHOTO)
-        node.environment |= patched(
-            "import aeorsync.node.cluster.content_fetcher as f; f.RESTORE_PAUSE_S = 0.1",
-            "f.MAX_RESTORE_PAUSE_S = 0.1",
-        )
+        node.environment |= patched(QUICK_FETCH)
         start_next_day(node)
         wait_until(lambda: damage_entries(node))
         start_next_day(peer)
@@ -120,3 +124,17 @@ def test_damage_that_a_backup_meets_is_recorded(node: NodeProcess, tmp_path: Pat
     run("backup", "run", tmp_path / "usb", "-D", node.data, code=20)
     wait_until(lambda: damage_entries(node))
     assert "/newer.jpg" in damage_entries(node)[0]
+
+
+def test_a_node_with_the_last_good_copy_leaves_only_after_another_one_has_it(
+    tmp_path: Path,
+) -> None:
+    quick = patched(QUICK_FETCH)
+    with patch.dict(os.environ, quick), mesh(tmp_path, *SOON) as (first, second, leaver):
+        first.put("/photo.jpg", PHOTO)
+        await_idle(first, second, leaver)
+        for node in (first, second):
+            rot(node.data, PHOTO)
+        run("cluster", "leave", *leaver.client_flags)
+        leaver.kill()
+        assert first.read("/photo.jpg") == PHOTO

@@ -8,10 +8,12 @@ import shutil
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
 from aeorsync import Client as Library
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.config import folders
 from aeorsync.config.values import Exit
 from aeorsync.core.private.slots import Kdf
@@ -21,7 +23,7 @@ from aeorsync.device.folder.ledger.registry import FolderState
 from aeorsync.device.service.folder_list import list_folders, user_pauses
 from aeorsync.device.service.folder_status import ClientState, FolderStatus
 from aeorsync.device.service.free_space import free_space
-from aeorsync.errors import ConflictError
+from aeorsync.errors import ConflictError, DeniedError
 from tests.support.nodes.processes import NodeProcess, wait_until
 from tests.support.private.fast_kdf import derive_keys
 from tests.support.processes.patches import FAST_KDF, patched
@@ -224,7 +226,7 @@ def test_free_space_removes_only_excluded_files_that_the_server_holds_unchanged(
 
 
 @pytest.mark.parametrize("confirms_reads", [True, False], ids=["node reads", "node of 0.6.0"])
-def test_free_space_keeps_a_file_whose_copy_on_the_server_has_rotted(
+def test_free_space_removes_a_file_that_has_rotted_on_the_server_only_after_repairing_it(
     service: Service, monkeypatch: pytest.MonkeyPatch, *, confirms_reads: bool
 ) -> None:
     photo = seeded_bytes(300_000)
@@ -236,8 +238,13 @@ def test_free_space_keeps_a_file_whose_copy_on_the_server_has_rotted(
     service.configure(docs='exclude = ["/old/"]')
     if not confirms_reads:
         monkeypatch.setattr("aeorsync.client.calls.sync.CHUNKS_HEADER", "X-Unknown")
-    assert [one.path for one in service.free("docs").kept] == ["old/photo"]
+    assert [one.path for one in service.free("docs", dry_run=True).kept] == ["old/photo"]
+    with monkeypatch.context() as patches:
+        patches.setattr(SyncCalls, "send_chunks", AsyncMock(side_effect=DeniedError("read-only")))
+        assert [one.path for one in service.free("docs").kept] == ["old/photo"]
     assert service.files() == ["docs/old/photo"]
+    assert service.free("docs").files == 1
+    assert service.node.read(f"{service.top}/docs/old/photo") == photo
 
 
 @pytest.mark.parametrize("flags", ["", "private = true"], ids=["plain", "private"])

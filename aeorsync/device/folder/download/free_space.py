@@ -2,7 +2,8 @@
 
 1. The exclusion is recorded in the ledger (`new_patterns`). From then on, no client can take a
    missing file there for a deletion, whatever its options. At worst it downloads the file again.
-2. The server lists its files, and reads their chunks to prove that they are intact.
+2. The server lists its files, and reads their chunks to prove that they are intact. Chunks
+   that it has lost are sent again.
 3. Each file is read, and removed if it equals the server's and has not changed since it was read.
 
 A crash at any point leaves some files removed and the others in place. Other disks, private
@@ -20,6 +21,7 @@ import msgspec
 from aeorsync.client.calls.changes import diff_pages
 from aeorsync.core.batches import batched
 from aeorsync.core.versions import Kind
+from aeorsync.device.folder import resend
 from aeorsync.device.folder.chunks import split_chunk_ids
 from aeorsync.device.folder.disk import file_content, identity
 from aeorsync.device.folder.disk.directory import Directory
@@ -98,6 +100,8 @@ class SpaceFreer:
         for batch in batched(paths, _FILES_PER_CHECK):
             some = {path: states.get(path) for path in batch}
             missing = await self._find_missing_chunks(some)
+            if missing and not self._options.dry_run:
+                missing = await self._send_missing_chunks(some, missing)
             await blocking.run(self._remove_files, some, missing)
         if not self._options.dry_run:
             await blocking.run(self._remove_empty_directories, states)
@@ -253,6 +257,16 @@ class SpaceFreer:
     async def _find_missing_chunks(self, states: RemoteStates) -> set[bytes]:
         ids = [one for state in states.values() if state for one in split_chunk_ids(state.chunks)]
         return await self._server.find_unreadable(ids)
+
+    async def _send_missing_chunks(self, states: RemoteStates, missing: set[bytes]) -> set[bytes]:
+        """Repair the server, since no sync will cover these files again. Return what it lacks."""
+        root = self._root
+        for path, state in states.items():
+            if state is not None and _lacks_chunks(state, missing):
+                with suppress(AeorError):  # the file is kept
+                    chunks = await blocking.run(resend.read_chunk_list, root, path, state.content)
+                    await resend.send_from_file(self._server, root, path, chunks, missing)
+        return await self._server.find_unreadable(sorted(missing))
 
     def _remove_files(self, states: RemoteStates, missing: set[bytes]) -> None:
         self._root.require_present()

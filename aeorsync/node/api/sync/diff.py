@@ -21,6 +21,7 @@ from functools import partial
 
 import msgspec
 import zstandard
+from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 from starlette.responses import Response
 
@@ -52,6 +53,7 @@ from aeorsync.node.api.cluster.members import (
     scope_of_caller,
 )
 from aeorsync.node.api.device_names import device_of
+from aeorsync.node.api.operations.damaged import damage_token
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.request.positions import FeedPosition, FeedPositions
 from aeorsync.node.api.state.node import Caller, Node
@@ -166,10 +168,12 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         if isinstance(outcome, DiffReply):
             return json_response(outcome)
         since, reader_filter = outcome.since, outcome.reader_filter
+    damage = UNSET if call.caller.is_peer else await damage_token(call)
     root = call.node.repository.head.root.hex()
     if since == root and reader_filter.effective_access.is_unrestricted:
         reply = DiffReply(root_hash=root, changes=Changes(), cluster=call.node.cluster, items=True)
-        return json_response(replace(reply, policies=_policies_digest(call.node, reader_filter)))
+        policies = _policies_digest(call.node, reader_filter)
+        return json_response(replace(reply, policies=policies, damage=damage))
     inline = _inline_hashes(call, reader_filter)
     page = partial(
         _json_page,
@@ -180,6 +184,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         inline,
         is_peer=call.caller.is_peer,
         omits_chunks=OMIT_CHUNKS in omitted_parts(call),
+        damage=damage,
     )
     if call.caller.is_peer:
         body, chunk_ids = await with_recovery(call.node, page)
@@ -409,6 +414,7 @@ def _json_page(
     *,
     is_peer: bool,
     omits_chunks: bool,
+    damage: str | UnsetType,
 ) -> tuple[bytes, Collection[bytes]]:
     repository = node.repository
     folders = tuple(map(literal_prefix, request.paths or ()))
@@ -443,7 +449,8 @@ def _json_page(
     reply = page.reply(
         token, more=not position.exact, full=base.is_full_listing, begins=base.is_first_page
     )
-    reply = replace(reply, cluster=node.cluster, policies=_policies_digest(node, reader_filter))
+    policies = _policies_digest(node, reader_filter)
+    reply = replace(reply, cluster=node.cluster, policies=policies, damage=damage)
     if inline_hashes and (chunks := inline_chunks(repository, reply.changes, inline_hashes)):
         reply = replace(reply, inline=chunks)
     is_limited = not reader_filter.effective_access.is_unrestricted

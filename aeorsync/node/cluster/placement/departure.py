@@ -4,8 +4,8 @@
                placement excludes it, so the other nodes fetch the files that it stored for them
     placed     each local file with limited copies is confirmed by all of its new holders
     rest       one other node has all fully replicated data: it has acknowledged all changes or
-               has the same tree, and it has all trees of snapshots and forks. If it is the only
-               such node, or if any folder limits its copies, it verifies all files first
+               has the same tree, and it has all trees of snapshots and forks. It verifies all
+               files first
     history    that node fetches deleted files and old versions (`history_handover`). Versions
                that it cannot accept are counted, and do not block leaving
     done       the node may be switched off
@@ -204,7 +204,7 @@ class Departure:
             await self._check_new_trees()
             replicas = await self._full_replicas()
             is_verified = True
-            if replicas and (len(replicas) == 1 or digest):
+            if replicas:
                 snapshot_roots = await blocking.run(self._snapshot_roots)
                 is_verified = await self._verification.verify(replicas[0], snapshot_roots)
             if replicas and is_verified:
@@ -437,13 +437,12 @@ class RemoteVerification:
     """Has another node verify its files before this node leaves. Belongs to one event loop.
 
     A node's index may list a file that has not been read for years and is no longer readable.
-    While two nodes have everything, each can repair the other. A node that leaves a single node
-    behind therefore has that node read every byte first
-    (`StorageConfirmations.confirm_stored_files`), which takes as long as reading its disk.
+    However many nodes list a file, this node may have its last good copy. One of them therefore
+    reads every byte first (`StorageConfirmations.confirm_stored_files`), which takes as long as
+    reading its disk, and fetches again what it finds damaged.
 
-    The same applies while any folder limits its copies. Another folder may have had its limit
-    removed, and the other nodes acknowledge changes and have equal trees long before they have its
-    files.
+    That also covers a folder whose limit of copies was removed. The other nodes then acknowledge
+    changes and have equal trees long before they have its files.
     """
 
     def __init__(self, repository: Repository, holdings: StorageConfirmations) -> None:

@@ -23,7 +23,6 @@ from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.store.checking import check_in_order, quarantine_indexed
 from aeorsync.node.storage.tree.views import is_system_key
 from aeorsync.runtime.progress import Progress, ignore_progress
-from aeorsync.runtime.redact import format_tree_key
 
 MAX_FILES = 1000
 _STEP = 500
@@ -150,7 +149,7 @@ def _find_missing_chunks(
             needed = group_pairs(pairs)
             for name in needed.keys() - repository.store.chunk_sizes(needed).keys():
                 lost.add(name)
-                for path in map(format_tree_key, needed[name]):
+                for path in map(from_key, needed[name]):
                     if path in found.files or len(found.files) < max_files:
                         found.files.setdefault(path, set()).add(name)
         start, done = items[-1][0] + b"\0", done + len(items)
