@@ -17,7 +17,7 @@ from aeorsync.cli.node_requests import JsonOption
 from aeorsync.cli.output.text import print_json
 from aeorsync.cli.printing import print_text, print_warning
 from aeorsync.config.settings import SETTINGS, Exit
-from aeorsync.core.plurals import format_count, format_size
+from aeorsync.core.plurals import format_size
 
 if TYPE_CHECKING:
     from aeorsync.node.storage.maintenance.collector import CollectionResult
@@ -172,12 +172,6 @@ def export(
         print_json({**asdict(done), "file": str(file)})
         return
     print_text(f"{file}: {done.entries} entries, {done.chunks} chunks, {format_size(done.size)}")
-    if done.forgotten:
-        print_text(
-            f"The export omits {format_count(done.forgotten, 'deletion')} that this node no "
-            "longer records, so importing it will not delete those files. Import a full export "
-            "into a new folder instead."
-        )
 
 
 @commands.command("import", epilog=IMPORT_EPILOG)

@@ -129,13 +129,14 @@ def test_export_and_import_carry_everything_over(
     repository.close()
 
 
-def test_a_patch_export_reports_an_omitted_deletion(aeorsync: Call, data: Path) -> None:
+def test_a_patch_export_that_lacks_a_deletion_fails(aeorsync: Call, data: Path) -> None:
     with closing(open_repository(data)) as repository:
         take_snapshot(repository, "monday")
         remove(repository, "/b.txt")
         repository.remove_tombstones([(b"b.txt", entry_at(repository, "/b.txt"))]).result(30)
-    done = aeorsync("export", "-D", data, "--from", "monday", data / "patch")
-    assert "omits 1 deletion that" in done.out
+    done = aeorsync("export", "-D", data, "--from", "monday", data / "patch", code=1)
+    assert "/b.txt" in done.err
+    assert not (data / "patch").exists()
 
 
 def test_a_truncated_export_file_is_named_and_has_its_own_exit_code(

@@ -9,7 +9,6 @@ from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
-from structlog.testing import capture_logs
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.versions import Entry, encode_entry
@@ -144,17 +143,20 @@ def test_a_patch_between_two_snapshots_deletes_what_was_made_again_after_both(
     assert files(other) == was
 
 
-def test_patch_reports_deletions_whose_tombstones_have_expired(
+def test_a_patch_that_would_lack_a_deletion_fails_before_its_first_byte(
     source: Repository, tmp_path: Path
 ) -> None:
     take_snapshot(source, "monday")
     remove(source, "/empty")
     remove(source, "/big")
     source.remove_tombstones([(b"big", entry_at(source, "/big"))]).result(30)
-    assert export(source, tmp_path / "patch", now_ms=NOW, base="monday").forgotten == 1
-    with capture_logs() as logged:
-        list(stream_archive(source, now_ms=NOW, base="monday"))
-    assert [one["count"] for one in logged] == [1]
+    with pytest.raises(ConflictError, match="/big"):
+        export(source, tmp_path / "patch", now_ms=NOW, base="monday")
+    assert not (tmp_path / "patch").exists()
+    take_snapshot(source, "tuesday")
+    put(source, "/big", b"written again after the snapshot")
+    with pytest.raises(ConflictError, match="/big"):
+        next(stream_archive(source, now_ms=NOW, snapshot="tuesday", base="monday"))
 
 
 def test_an_export_that_fails_leaves_no_file_and_replaces_none(

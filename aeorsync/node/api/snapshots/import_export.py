@@ -126,7 +126,7 @@ async def export(call: Call) -> Response:
 @routes.add(
     "POST",
     "/versions/diff",
-    errors=(NotFoundError, CorruptError),
+    errors=(NotFoundError, ConflictError, CorruptError),
     parameters=(
         text_parameter("from", "Name, id or root hash of the base snapshot."),
         text_parameter(

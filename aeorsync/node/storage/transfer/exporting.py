@@ -23,7 +23,13 @@ from aeorsync.core.versions import (
     decode_entry,
     encode_entry,
 )
-from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, UnavailableError
+from aeorsync.errors import (
+    BadRequestError,
+    ConflictError,
+    CorruptError,
+    NotFoundError,
+    UnavailableError,
+)
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.snapshots.snapshots import snapshots
 from aeorsync.node.storage.store.base import StoredChunk
@@ -38,7 +44,6 @@ from aeorsync.node.storage.transfer.archive import (
     Items,
 )
 from aeorsync.node.storage.tree.views import NodeCache, View
-from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.redact import format_tree_key
 
@@ -46,8 +51,6 @@ _PAGE_ITEMS = 500
 _PAGE_BYTES = 512 << 10
 _CHUNKS = 64
 """Number of chunks borrowed from other nodes per batch."""
-
-log = get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +60,6 @@ class ExportResult:
     entries: int
     chunks: int
     size: int
-    forgotten: int  # deletions missing from a patch; their tombstones are gone
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,9 +84,9 @@ def export(
     ``snapshot`` is a name or id, or None for the current tree and its tombstones. If ``base`` is
     given, the archive is a patch against that snapshot, which the importing node must have.
 
-    Nothing is written if the file exists (`ConflictError`), if a stored file is damaged on this
-    node (`CorruptError`), or if the disk write fails or only other nodes store a file
-    (`UnavailableError`).
+    Nothing is written if the file exists or a patch would lack a deletion (`ConflictError`), if a
+    stored file is damaged on this node (`CorruptError`), or if the disk write fails or only other
+    nodes store a file (`UnavailableError`).
     """
     with closing(ArchiveWriter(path)) as writer, closing(ChunkCatalog()) as catalog:
         with repository.view() as view:
@@ -92,7 +94,7 @@ def export(
             for data in source.archive(now_ms, snapshot, base):
                 writer.write(data)
         size = writer.finish()
-    return ExportResult(source.entries, source.chunks, size, source.forgotten)
+    return ExportResult(source.entries, source.chunks, size)
 
 
 def stream_archive(
@@ -113,10 +115,6 @@ def stream_archive(
     with closing(ChunkCatalog()) as catalog, repository.view() as view:
         source = _ExportSource(repository, view, catalog, ignore_progress, borrow)
         yield from source.archive(now_ms, snapshot, base)
-        if source.forgotten:
-            log.warning(
-                "a patch lacks deletions whose tombstones have expired", count=source.forgotten
-            )
 
 
 def _find_tree(repository: Repository, name: str) -> _ExportedTree:
@@ -144,7 +142,6 @@ class _ExportSource:
     borrow: Callable[[Collection[bytes]], object] = len
     entries: int = 0
     chunks: int = 0
-    forgotten: int = 0
     _cache: NodeCache = field(init=False)
 
     def __post_init__(self) -> None:
@@ -169,6 +166,8 @@ class _ExportSource:
             base_name=below.name,
         )
         if base:
+            for _ in self._items(below.root, target):  # it raises before the first bytes are sent
+                self.progress("base", 0, 0)
             self.exclude_chunks(below)
         encoder = ArchiveEncoder()
         yield encoder.header(header)
@@ -202,10 +201,13 @@ class _ExportSource:
         for key, _, new in diff(base, tree.root, read, read):
             # The path may have been written again since a snapshot, which has its own tombstones.
             data = new or merkle.get(tree.tombstone_root, read, key) or self._tombstone(key)
-            if data is not None:
-                yield key, data
-            elif self.view.entry(key) is None:
-                self.forgotten += 1
+            if data is None:
+                raise ConflictError(
+                    f"this node no longer records the deletion of {format_tree_key(key)}, so an "
+                    "import would keep that file; nothing was written. Start from a newer "
+                    "snapshot, or import a full export into a new folder"
+                )
+            yield key, data
 
     def _tombstone(self, key: bytes) -> bytes | None:
         entry = self.view.entry(key)
