@@ -50,7 +50,7 @@ def render_attention(
                 node_command(node, "peers", "decide", one) for one in ("delete", "keep")
             )
             commands = [
-                f"{delete}    also delete them on this node",
+                f"{delete}    delete them on all nodes",
                 f"{keep}      restore them on all nodes",
             ]
         yield Text(f"{indent}{escape_unprintable(text)}", "yellow")

@@ -107,7 +107,8 @@ class Return(msgspec.Struct, frozen=True):
     Attributes:
         since: When the node last ran or joined the cluster, in milliseconds since the Unix epoch.
         files: The number of its files, symlinks and folders that the other nodes deleted and no
-            longer keep tombstones for; None until another node has responded.
+            longer keep tombstones for; None until another node has responded. If ``apart``, those
+            that only one side has deleted.
         examples: The first of those paths.
         apart: Whether the node comes from another cluster, rather than having been offline.
     """
@@ -122,7 +123,7 @@ class AbsenceReply(msgspec.Struct, frozen=True):
     """The result of the decision about missed deletions.
 
     Attributes:
-        deleted: Number of files deleted on this node. Each can be restored.
+        deleted: Number of deleted files. Each can be restored.
     """
 
     deleted: int

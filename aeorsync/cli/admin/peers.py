@@ -242,6 +242,7 @@ def decide(
 
     Use delete to also delete the files on this node (they can be restored), or keep to restore
     them on all nodes. The node does not sync until you decide. aeorsync status lists the files.
+    After --merge, this also decides about the files that only this node had deleted.
     """
     if choice not in {"delete", "keep"}:
         raise UsageError("specify delete or keep; nothing was changed")

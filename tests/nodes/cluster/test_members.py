@@ -2,7 +2,7 @@
 
 import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -11,6 +11,8 @@ import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
+from aeorsync.runtime.clock import SystemClock
+from tests.support.cluster.cycles import remove
 from tests.support.commands.advice import find_recommended_command
 from tests.support.commands.processes import SOON, Run, absence, aeorsync, backup, peer_token, told
 from tests.support.messages import assert_mentions
@@ -27,6 +29,7 @@ from tests.support.nodes.processes import (
     wait_until,
 )
 from tests.support.seeded import seeded_bytes
+from tests.support.storage.repositories import entry_at, open_repository
 
 SHORT = (*SOON, "--tombstone-retention", "3s")
 
@@ -280,7 +283,9 @@ def test_node_that_leaves_continues_alone_with_all_its_files(tmp_path: Path) -> 
         assert caught.value.code == Exit.WOULD_MERGE
         b.flags = (*b.flags, "--merge")
         b.start()
-        # Files that only one side deleted are back.
+        # It asks about its own deletion, although the tombstone has expired.
+        wait_until(lambda: absence(b).get("examples") == ["/y"])
+        b.post("/sync/absence", files="keep")
         await_idle(a, b)
         assert is_active(a)
         assert is_active(b)
@@ -313,19 +318,45 @@ def test_deletions_made_while_separated_are_applied_only_after_confirmation(
     choice: str, tmp_path: Path
 ) -> None:
     with tidied_up(tmp_path) as (a, b):
-        wait_until(lambda: absence(b).get("files") == 1)
-        assert absence(b)["examples"] == ["/a-tidied"]
+        wait_until(lambda: absence(b).get("files") == 2)
+        assert absence(b)["examples"] == ["/a-tidied", "/b-tidied"]
         assert absence(b)["apart"]
         assert a.paths() == {"/both", "/b-tidied"}
         b.restart()
-        wait_until(lambda: absence(b).get("files") == 1)
+        wait_until(lambda: absence(b).get("files") == 2)
         b.post("/sync/absence", files=choice)
-        whole = {"/both", "/b-tidied"} | ({"/a-tidied"} if choice == "keep" else set())
+        whole = {"/both"} | ({"/a-tidied", "/b-tidied"} if choice == "keep" else set())
         await_idle(a, b)
         assert a.paths() == b.paths() == whole
         assert is_active(a)
         assert root_of(a) == root_of(b)
         assert a.get("/sync/conflicts")["items"] == []
+
+
+def test_a_forgotten_deletion_that_a_merge_confirms_can_be_undone(tmp_path: Path) -> None:
+    with pair(tmp_path, *SOON) as (a, b):
+        for name in ("both", "b-tidied"):
+            b.put(f"/{name}", name.encode())
+        await_idle(a, b)
+        b.stop()
+        leave(b.data)
+        a.request_json("DELETE", f"/sync/members/{b.node_id}")
+        with closing(open_repository(b.data, wall=SystemClock())) as repository:
+            remove(repository, "/b-tidied")
+            tombstone = entry_at(repository, "/b-tidied")
+            repository.remove_tombstones([(b"b-tidied", tombstone)]).result(30)
+        b.flags = SOON
+        b.start()
+        b.collect_garbage()
+        a.put("/new", b"the joining node never had this")
+        b.restart(*SOON, *a.join_flags, "--merge")
+        wait_until(lambda: absence(b).get("examples") == ["/b-tidied"])
+        assert b.post("/sync/absence", files="delete")["deleted"] == 1
+        await_idle(a, b)
+        assert a.paths() == b.paths() == {"/both", "/new"}
+        a.post("/files/restore", path="/b-tidied")
+        await_idle(a, b)
+        assert b.read("/b-tidied") == b"b-tidied"
 
 
 # A leaving node hands over the data that only it has

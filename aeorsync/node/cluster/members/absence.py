@@ -15,9 +15,9 @@ then it serves folder clients. Requests from other nodes must wait, but for at m
 
 A node that joins another cluster with its files has the same problem. Each side has dropped
 tombstones independently, and the deletions of one side were never meant for the other. The node
-therefore compares its files before it syncs, however briefly it was offline. Files that it deleted
-and the cluster still has come back. For local files that the cluster deleted, a user decides, as
-above.
+therefore compares its files before it syncs, however briefly it was offline. A user decides about
+all files that only one side has deleted. The node discards its own tombstones of those files, and
+writes new ones if the user confirms the deletions. The cluster's trash then keeps them in full.
 
 The list of these files is stored, so the decision stays pending after a restart, or if another
 peer would find fewer files.
@@ -93,6 +93,7 @@ _MISSED_DELETIONS: Final = LocalRecord(
 )
 _LAST_RUNNING_AT: Final = LocalRecord("life", "last", msgpack_encoding(int))
 _DELETION_VECTORS: Final = LocalRecord("life", "deletions", msgpack_encoding(dict[bytes, Vector]))
+_OWN_DELETIONS: Final = LocalRecord("life", "own deletions", msgpack_encoding(dict[bytes, bytes]))
 _LONG_RETENTION_S: Final = 14 * 86_400
 _BATCH: Final = 1000
 
@@ -118,6 +119,8 @@ class MissedDeletions:
     entries: DotsByKey = field(default_factory=dict)
     # The version vector of each deletion for which the peer still has a tombstone.
     deletions: dict[bytes, Vector] = field(default_factory=dict)
+    # The encoded entries of a peer from another cluster, for the files that this node deleted.
+    own_deletions: dict[bytes, bytes] = field(default_factory=dict)
     # Local tombstones to discard, because the peer was in another cluster and has the files.
     obsolete_tombstones: list[tuple[bytes, Entry]] = field(default_factory=list)
     # Whether the result is reliable: the peer knows every version of this node, and was not
@@ -138,6 +141,7 @@ class MissedDeletionGuard:
         self._others: frozenset[int] = frozenset()
         self._unreliable_peers: set[int] = set()
         self._missed_deletions: DotsByKey | None = None
+        self._own_deletions: dict[bytes, bytes] = {}  # valid while `_missed_deletions` is set
         self._is_from_other_cluster = False
         self._no_contact_since: int | None = None
         self._held_since: float | None = None  # when a peer's request was first held back
@@ -168,6 +172,8 @@ class MissedDeletionGuard:
             self._since = await blocking.run(self._read_last_running_time)
             await blocking.run(self._record_start_without_contact)
             self._missed_deletions = await blocking.run(_MISSED_DELETIONS.read, self._repository)
+            own_deletions = await blocking.run(_OWN_DELETIONS.read, self._repository)
+            self._own_deletions = own_deletions or {}
             await self.recheck_clock()
 
     async def recheck_clock(self) -> None:
@@ -213,7 +219,7 @@ class MissedDeletionGuard:
         since = self._no_contact_since or self._since
         if self._missed_deletions is None:
             return Return(since, None, (), self._is_from_other_cluster)
-        paths = [from_key(key) for key in self._missed_deletions]
+        paths = [from_key(key) for key in (*self._missed_deletions, *self._own_deletions)]
         return Return(
             since, len(paths), tuple(sorted(paths)[:MAX_EXAMPLES]), self._is_from_other_cluster
         )
@@ -268,7 +274,7 @@ class MissedDeletionGuard:
     async def apply_user_decision(self, *, deletes: bool, author: int = NO_AUTHOR) -> int:
         """Apply a user's decision and resume syncing; return the number of deleted files.
 
-        Files that the other nodes deleted are either deleted locally too, or restored on all
+        Files that only one side has deleted are either deleted on all nodes, or restored on all
         nodes. Raises ConflictError if there is nothing to decide, or not yet.
         """
         async with self._findings_lock:
@@ -288,12 +294,14 @@ class MissedDeletionGuard:
         if action is Action.RESOLVE:
             await self.record_peer_contact()
         found = self._missed_deletions or {}
-        count = await blocking.run(self._delete_entries, found, author) if deletes else 0
-        if not deletes:
+        count = 0
+        if deletes:
+            count += await blocking.run(self._delete_entries, found, author)
+            count += await blocking.run(self._repeat_own_deletions, author)
+        else:
             await blocking.run(self._revive_entries, found)
-        await self._resume_syncing(
-            "resolved by a user", deleted=count, returned=len(found) - count
-        )
+        returned = len(found) + len(self._own_deletions) - count
+        await self._resume_syncing("resolved by a user", deleted=count, returned=returned)
         return count
 
     async def _handle_peer_findings(self, node_id: int, found: MissedDeletions) -> None:
@@ -301,13 +309,15 @@ class MissedDeletionGuard:
             return  # another peer responded first
         system = {key: dots for key, dots in found.entries.items() if is_system_key(key)}
         files = without_keys(found.entries, system)
-        if files:  # set now, so that no other peer's response ends the absence
+        needs_decision = bool(files or found.own_deletions)
+        if needs_decision:  # set now, so that no other peer's response ends the absence
             self._missed_deletions, self._was_offline = files, True
+            self._own_deletions = found.own_deletions
         try:
             async with self._findings_lock:
                 await blocking.run(self._apply_findings, found, system, files)
         except BaseException:
-            if files:
+            if needs_decision:
                 self._missed_deletions = None  # the next connection checks again
             raise
         if self._missed_deletions is None:
@@ -329,7 +339,7 @@ class MissedDeletionGuard:
 
     async def _resume_syncing(self, why: str, **counts: int) -> None:
         self._was_offline = self._is_from_other_cluster = False
-        self._missed_deletions = None
+        self._missed_deletions, self._own_deletions = None, {}
         # First, so that a concurrent check of the clock does not find the same absence again.
         await self._record_running()
         await blocking.run(end_absence, self._repository)
@@ -394,7 +404,8 @@ class MissedDeletionGuard:
         for batch in batched(found.obsolete_tombstones, _BATCH):
             self._repository.remove_tombstones(batch).result()
         self._delete_entries(system)
-        if files:
+        if files or found.own_deletions:
+            _OWN_DELETIONS.write(self._repository, found.own_deletions)
             _DELETION_VECTORS.write(self._repository, found.deletions)
             _MISSED_DELETIONS.write(self._repository, files)
 
@@ -404,6 +415,14 @@ class MissedDeletionGuard:
         count = 0
         for batch in batched(items, _BATCH):
             operation = partial(_delete_unchanged_entries, batch)
+            count += self._repository.commit(operation, Intent(author)).result()
+        return count
+
+    def _repeat_own_deletions(self, author: int) -> int:
+        """Delete the other cluster's files that this node had deleted; return how many."""
+        count = 0
+        for batch in batched(list(self._own_deletions.items()), _BATCH):
+            operation = partial(_delete_remote_entries, batch)
             count += self._repository.commit(operation, Intent(author)).result()
         return count
 
@@ -417,7 +436,7 @@ class MissedDeletionGuard:
 
 def end_absence(repository: Repository) -> None:
     """Remove the stored findings and the pending check; durable on return. Blocking."""
-    for note in (FROM_OTHER_CLUSTER, _MISSED_DELETIONS, _DELETION_VECTORS):
+    for note in (FROM_OTHER_CLUSTER, _MISSED_DELETIONS, _DELETION_VECTORS, _OWN_DELETIONS):
         note.remove(repository)
 
 
@@ -446,6 +465,19 @@ def _delete_unchanged_entries(items: Sequence[tuple[bytes, tuple[Dot, ...]]], dr
     return count
 
 
+def _delete_remote_entries(items: Sequence[tuple[bytes, bytes]], draft: Draft) -> int:
+    count = 0
+    for key, data in items:
+        theirs, ours = decode_entry(data), draft.entry(key)
+        if ours is not None and visible_versions(ours).is_live:
+            continue  # it was created again here, so both files stay
+        context = merge_vectors(theirs.context, ours.context if ours else ())
+        tombstone = state_of(visible_versions(theirs).winner, deleted=True, base=b"")
+        draft.write(from_key(key), tombstone, context)
+        count += 1
+    return count
+
+
 def describe_pending(pending_state: Return, max_paths: int = 3) -> str:
     """Return the message that explains the pending decision and how to make it."""
     day = utc_datetime(pending_state.since).date()
@@ -464,10 +496,13 @@ def describe_pending(pending_state: Return, max_paths: int = 3) -> str:
         )
     paths = join_first(pending_state.examples, max_paths, pending_state.files)
     count = format_count(pending_state.files, "file")
-    return (
-        f"{away}, and has {count} that the others deleted ({paths}). "
-        f"Syncing is paused until you decide: {ABSENCE_CHOICES}"
-    )
+    finding = f"{away}, and has {count} that the others deleted ({paths})"
+    if pending_state.apart:
+        finding = (
+            f"this node was in a cluster of its own, and only one side has deleted {count} "
+            f"({paths}). Your decision applies to both sides"
+        )
+    return f"{finding}. Syncing is paused until you decide: {ABSENCE_CHOICES}"
 
 
 class _TreeChangedError(Exception):
@@ -522,7 +557,7 @@ async def _compare_once(
         repository,
         remote,
         live_root,
-        partial(_collect_one_sided_entries, found, known, ours, decide),
+        partial(_collect_one_sided_entries, found, known, ours if apart else {}, decide),
         which=0,
     )
     if found.entries or apart:
@@ -552,7 +587,8 @@ def _collect_one_sided_entries(  # arguments are bound with `partial`
 ) -> None:
     """Add the entries that only one node has, assuming that the peer has no tombstones.
 
-    At this point, only the local tombstones can be evaluated.
+    At this point, only the local tombstones can be evaluated. ``ours`` is this node's knowledge,
+    or empty if its own deletions need no decision.
     """
     for key, here, there in differences:
         if here is not None and there is None:
@@ -561,11 +597,10 @@ def _collect_one_sided_entries(  # arguments are bound with `partial`
                 found.entries[key] = _version_dots(entry)
         elif here is None and there is not None and not is_system_key(key):
             tombstone = view.entry(key)
-            if (
-                tombstone is not None
-                and decide(decode_entry(there), tombstone, ours) is FileOutcome.USER_DECIDES
-            ):
-                found.obsolete_tombstones.append((key, tombstone))
+            if decide(decode_entry(there), tombstone, ours) is FileOutcome.USER_DECIDES:
+                found.own_deletions[key] = there
+                if tombstone is not None:
+                    found.obsolete_tombstones.append((key, tombstone))
 
 
 def _collect_peer_tombstones(

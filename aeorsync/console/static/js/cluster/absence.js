@@ -7,15 +7,16 @@ import { notifyPeersChanged } from "../parts/nodes.js";
 import { showNotice, withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 
-/** @typedef {import("../api-types.js").Absence} Absence */
+/** @typedef {import("../api-types.js").Absence & {apart?: boolean}} Absence */
 
 /** Describes how many files are affected. @param {Absence} absence */
-export const describeAbsence = ({ since, files }) =>
-  files === null
-    ? t`Offline since ${formatDate(since)}. Another node must respond before the deleted files can be identified.`
-    : files === 1
-      ? t`Offline since ${formatDate(since)}. 1 file that was deleted on other nodes is still on this node.`
-      : t`Offline since ${formatDate(since)}. ${formatCount(files, "file")} that were deleted on other nodes are still on this node.`;
+export function describeAbsence({ since, files, apart }) {
+  if (files === null) return t`Offline since ${formatDate(since)}. Another node must respond before the deleted files can be identified.`;
+  if (apart) return t`This node was in a cluster of its own. Only one side has deleted ${formatCount(files, "file")}.`;
+  return files === 1
+    ? t`Offline since ${formatDate(since)}. 1 file that was deleted on other nodes is still on this node.`
+    : t`Offline since ${formatDate(since)}. ${formatCount(files, "file")} that were deleted on other nodes are still on this node.`;
+}
 
 /** @param {Absence} absence */
 export function openAbsenceDialog(absence) {
@@ -42,7 +43,7 @@ export function openAbsenceDialog(absence) {
         softParagraph(t`This node will not sync until you decide. Files edited on this node in the meantime are kept either way.`),
         footerRow(
           plainButton(decide("keep"), t`Keep them on all nodes`),
-          h("button", { class: "primary", disabled: files === null, onclick: decide("delete") }, t`Delete them on this node`),
+          h("button", { class: "primary", disabled: files === null, onclick: decide("delete") }, absence.apart ? t`Delete them on all nodes` : t`Delete them on this node`),
         ),
       ];
     },
