@@ -48,6 +48,7 @@ from aeorsync.node.storage.changes.permissions import (
 )
 from aeorsync.node.storage.commit import confirmations
 from aeorsync.node.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
+from aeorsync.node.storage.commit.long_paths import MAX_KEY_LENGTH
 from aeorsync.node.storage.commit.path_state import live_versions
 
 
@@ -297,7 +298,8 @@ def _build_result(
     """Return the result of a change. If ``rejects_conflicts`` is set, reject a new conflict."""
     entry = draft.entry_at(path) or Entry((version,))
     losers = len(visible_versions(entry).losers)
-    if batch.rejects_conflicts and losers > losers_before:
+    # At a long path, every edit adds a side (`storage.commit.long_paths`).
+    if batch.rejects_conflicts and losers > losers_before and len(to_key(path)) < MAX_KEY_LENGTH:
         raise _stale_base_error(path)
     return Done(path, version, losers > 0, len(entry.versions) == 1)
 

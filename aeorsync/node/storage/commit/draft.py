@@ -18,6 +18,7 @@ from aeorsync.core.merge import VisibleVersions, join, maximal_versions, visible
 from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.tree import merkle
 from aeorsync.core.versions import (
+    UNMERGED_BASE,
     Content,
     Dot,
     Entry,
@@ -28,6 +29,7 @@ from aeorsync.core.versions import (
     encode_entry,
 )
 from aeorsync.errors import BadRequestError, ConflictError
+from aeorsync.node.storage.commit.long_paths import MAX_KEY_LENGTH, would_lose_content
 from aeorsync.node.storage.commit.path_state import (
     PathState,
     kind_of,
@@ -348,7 +350,8 @@ class Draft:
 
         ``context`` covers the versions that the author had seen, and None means all of them.
         Versions that it does not cover remain, in conflict. ``again`` is the old version if its
-        state is only being rewritten, in which case its stamp and node are preserved.
+        state is only being rewritten, in which case its stamp and node are preserved. At a very
+        long path, an edit replaces no version (`storage.commit.long_paths`).
 
         Raises `BadRequestError` if the path is too long, which can happen when a folder is moved.
         Raises `ConflictError` if the path already has too many unresolved versions.
@@ -358,6 +361,9 @@ class Draft:
             raise _path_too_long_error(key)
         entry = self.entry(key)
         known = entry.context if entry else ()
+        is_long = len(key) >= MAX_KEY_LENGTH
+        if is_long and entry and not again and would_lose_content(key, entry, state, context):
+            context, state = (), replace(state, base=UNMERGED_BASE)
         if context is None:
             context = known
         self._detect_copied_database(context)

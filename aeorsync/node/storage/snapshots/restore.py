@@ -28,6 +28,7 @@ from aeorsync.node.storage.changes.operations import make_folder
 from aeorsync.node.storage.changes.permissions import require_put
 from aeorsync.node.storage.commit import confirmations, replaced_versions
 from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.commit.long_paths import MAX_KEY_LENGTH
 from aeorsync.node.storage.commit.path_state import (
     PathState,
     kind_of,
@@ -231,12 +232,7 @@ def _is_folder(data: bytes | None) -> bool:
 def _is_one_file(plan: _Plan) -> bool:
     """Whether the plan restores one file or symlink, at a path short enough to have a history."""
     (key, data), *others = plan
-    return (
-        not others
-        and data is not None
-        and not _is_folder(data)
-        and len(key) < replaced_versions.MAX_KEY_LENGTH
-    )
+    return not others and data is not None and not _is_folder(data) and len(key) < MAX_KEY_LENGTH
 
 
 def _would_change_entry(entry: Entry | None, data: bytes | None) -> bool:
