@@ -40,6 +40,7 @@ def check_space(folder: Path) -> None:
     """The volume reports its size and its free space."""
     with opened_directory(folder) as top:
         answers = volumes.space(top), volumes.space(folder)
+        require(not volumes.lacks_metadata_space(top), "the volume has no space for its records")
     for space in answers:
         require(not space.is_read_only, "a writable volume is reported as read-only")
         if not space.total:

@@ -103,6 +103,12 @@ class Volumes(Protocol):
     def space(self, target: StrPath | int) -> Space:
         """Return the space on the volume that holds a path or an open file."""
 
+    def lacks_metadata_space(self, descriptor: int) -> bool:
+        """Whether the volume is about to run out of space for its own records, as btrfs can.
+
+        `space` may still report free bytes. What is left should go to changes that free space.
+        """
+
     def wal_index(self, database: StrPath) -> WalIndex | None:
         """Return a database's index, if overwriting it is known to need space on its volume.
 

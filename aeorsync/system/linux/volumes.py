@@ -8,6 +8,7 @@ from typing import Final
 from aeorsync.system.interface.files import FileDescriptor, StrPath
 from aeorsync.system.interface.volumes import Capabilities, WalIndex
 from aeorsync.system.linux import mounts, syncing
+from aeorsync.system.linux.btrfs import lacks_metadata_space
 from aeorsync.system.linux.files import real_path
 from aeorsync.system.linux.mounts import disk_ids, physical_location
 from aeorsync.system.linux.syncing import sync

@@ -61,6 +61,10 @@ def disk_ids(directory: int) -> frozenset[str]:
     return frozenset(ids)
 
 
+def lacks_metadata_space(descriptor: int) -> bool:  # noqa: ARG001
+    return False
+
+
 def wal_index(database: StrPath) -> WalIndex | None:  # noqa: ARG001
     return None
 

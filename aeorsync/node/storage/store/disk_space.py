@@ -23,6 +23,7 @@ from aeorsync.core.plurals import format_size
 from aeorsync.errors import DiskFullError, UnavailableError
 from aeorsync.runtime import clock
 from aeorsync.runtime.clock import WallClock
+from aeorsync.runtime.disk_reserve import NO_METADATA_SPACE
 from aeorsync.runtime.log import get_logger
 from aeorsync.system import files, volumes
 from aeorsync.system.interface.files import FileDescriptor
@@ -152,8 +153,15 @@ class DiskSpace(StorageSpace):
             self._credit = 0
             # Ignore a suspected quota here, because the write shows whether it still applies.
             self._require_fit(size, self._compute_available(0))
+            self._require_metadata_space()
             self._credit = max(size, min(_CREDIT, self.compaction_step_bytes()))
         self._credit -= size
+
+    def _require_metadata_space(self) -> None:
+        """Leave the last of the disk's metadata space to deletions and compaction."""
+        with suppress(OSError), FileDescriptor(files.open_directory(self._folder)) as folder:
+            if volumes.lacks_metadata_space(folder):
+                raise DiskFullError(f"{NO_SPACE_REASON}: {NO_METADATA_SPACE}; nothing was changed")
 
     def compaction_step_bytes(self) -> int:
         """Return the number of bytes that compaction may copy at a time."""
