@@ -83,7 +83,8 @@ class LocalMetadata(NamedTuple):
     Attributes:
         mode: The permission bits.
         acl: The access control list as the system stores it, or empty for none.
-        attributes: Names and values of the user's extended attributes, such as tags.
+        attributes: Names and values of the user's extended attributes, such as tags. On Windows,
+            those of the alternate data streams.
         flags: The system's own flags, such as hidden and read-only.
     """
 

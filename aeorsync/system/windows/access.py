@@ -10,7 +10,7 @@ from ctypes import wintypes
 from typing import Final
 
 from aeorsync.system.interface.files import FileInUseError, LocalMetadata, StrPath
-from aeorsync.system.windows import entries, handles, native, security, volumes
+from aeorsync.system.windows import entries, handles, native, security, streams, volumes
 from aeorsync.system.windows.handles import Location
 
 assert sys.platform == "win32"  # noqa: S101 - for the type checker
@@ -124,11 +124,14 @@ def read_metadata(descriptor: int) -> LocalMetadata:
     with suppress(PermissionError):
         acl = _read_descriptor(handle)
     mode = entries.mode_of(attributes, tag) & 0o777
-    return LocalMetadata(mode, 0, 0, acl, flags=attributes & _INHERITED_ATTRIBUTES)
+    kept = streams.read_streams(handle)
+    return LocalMetadata(mode, 0, 0, acl, kept, attributes & _INHERITED_ATTRIBUTES)
 
 
 def apply_metadata(descriptor: int, metadata: LocalMetadata) -> None:
     handle = handles.from_descriptor(descriptor)
+    # First, because the access list or the read-only attribute may forbid it.
+    streams.write_streams(handle, metadata.attributes)
     if _access_list_of(metadata.acl):
         with suppress(OSError):
             _write_access_list(handle, metadata.acl)

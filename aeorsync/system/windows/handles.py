@@ -58,6 +58,7 @@ UNSUPPORTED_ERRNOS: Final = frozenset({errno.EINVAL, errno.ENOSYS, errno.EOPNOTS
 
 _CASE_INSENSITIVE: Final = 0x40
 _MAX_PATH_BYTES: Final = 0xFFFE
+_FIRST_LIST_BYTES: Final = 4096
 _STATUS_BUFFER_OVERFLOW: Final = 0x80000005
 _STATUS_DELETE_PENDING: Final = 0xC0000056
 _ERROR_FILE_NOT_FOUND: Final = 2
@@ -283,6 +284,19 @@ def with_access[T](handle: int, access: int, use: Callable[[int], T]) -> T:
 def query(handle: int, kind: int, layout: struct.Struct) -> tuple[int, ...]:
     """Return the fields of a class of file information. A name at its end is cut off."""
     return _query(_query_file, handle, kind, layout)
+
+
+def query_list(handle: int, kind: int) -> bytes:
+    """Return all of a class of file information that has a variable length."""
+    size = _FIRST_LIST_BYTES
+    while True:
+        buffer, result = ctypes.create_string_buffer(size), IoStatus()
+        status = _query_file(handle, result, buffer, size, kind)
+        if status > _STATUS_BUFFER_OVERFLOW:
+            raise native.status_error(status)
+        if status != _STATUS_BUFFER_OVERFLOW:
+            return buffer.raw[: result[1]]
+        size *= 2
 
 
 def query_volume(handle: int, kind: int, layout: struct.Struct) -> tuple[int, ...]:
