@@ -150,20 +150,23 @@ async def _check_contents(
     client: BaseClient, deleted: Sequence[TrashEntry], failures: RestoreFailures
 ) -> None:
     """Record the deleted files whose content is gone, and those that the node cannot check."""
-    private = as_private_client(client)
-    server = client if private is None else private.store.server
     # A file that was only moved still has its content at the new path.
-    unchecked = {one.path for one in deleted if one.entry_type != DIRECTORY and not one.moved_to}
-    if not unchecked:
+    paths = [one.path for one in deleted if one.entry_type != DIRECTORY and not one.moved_to]
+    if not paths:
         return
+    if private := as_private_client(client):
+        node = private.store.node
+        unchecked = {private.store.server.encrypt_path(path): path for path in paths}
+    else:
+        node, unchecked = client, {path: path for path in paths}
     with suppress(LongOfflineError):
-        known = (await server.deleted_versions(TrashRequest(sorted(unchecked)))).items
+        known = (await node.deleted_versions(TrashRequest(list(unchecked)))).items
         latest = {one.kept_at: one.versions[0].version for one in known if one.versions}
-        restorable = set((await server.deleted_versions(TrashRequest(versions=latest))).restorable)
+        restorable = set((await node.deleted_versions(TrashRequest(versions=latest))).restorable)
         for one in known:
-            unchecked.discard(one.path)
-            if one.kept_at not in restorable:
-                failures.on_server[one.path] = NO_CONTENT_REASON
+            path = unchecked.pop(one.path, None)
+            if path is not None and one.kept_at not in restorable:
+                failures.on_server[path] = NO_CONTENT_REASON
     if unchecked:
         files = format_count(len(unchecked), "file")
         failures.not_compared.append(
