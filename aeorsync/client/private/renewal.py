@@ -12,6 +12,9 @@
     6  create and report the other passphrases        the same
     7  delete the old store
 
+Before steps 1, 2 and 3, all nodes must have synced with each other. A write that stayed on another
+node would later arrive under the old key.
+
 A rerun starts at step 1, or at step 5 if step 4 has completed. Nothing is deleted until the new
 store has everything. A write in step 5 that meets another version becomes a conflict.
 """
@@ -23,6 +26,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from aeorsync.client.base import BaseClient
+from aeorsync.client.call import LONG_TIMEOUT_S
 from aeorsync.client.calls.downloads import Progress
 from aeorsync.client.model import Entry
 from aeorsync.client.private import vault
@@ -52,6 +56,9 @@ from aeorsync.errors import (
     DeniedError,
     NotFoundError,
     PassphraseError,
+    QuorumError,
+    UnavailableError,
+    UnconfirmedError,
 )
 from aeorsync.runtime import blocking, command_lines, randomness
 from aeorsync.wire.blobs import CommitDelete, CommitFolder, CommitLink, CommitRequest
@@ -65,6 +72,7 @@ _SUCCESSOR_FILE: Final = f"{layout.RECORDS_DIR}/renewed"
 """A file in the old store with the key ID of the new store, which has a complete copy."""
 _READ_SIZE: Final = 2 * MIB
 _MAX_ATTEMPTS: Final = 20
+_MAX_ACKNOWLEDGEMENT_WAITS: Final = 3
 
 
 class UnlockedFolder(NamedTuple):
@@ -121,6 +129,7 @@ async def renew_key(
         ForgedError: A file cannot be copied. The message names the file.
         PassphraseError: An interrupted renewal used a different new passphrase.
         ConflictError: Another private folder has since been created at the path.
+        UnavailableError: A node is offline or behind. Repeat the call once it has caught up.
     """
     root, roots = unlocked.root, PrivateRootFinder(node)
     old, aside = (
@@ -130,11 +139,14 @@ async def renew_key(
     is_aside = await roots.has_key_files(aside.root)
     copier = _Copier(progress)
     if not (is_aside and await roots.has_key_files(root)):
+        await _sync_all_nodes(node, root, is_aside=is_aside)
         new = await _create_new_store(node, root, passphrase)
         if not is_aside:
             await copier.mirror(old, new)
             await old.require_key()
+            await _sync_all_nodes(node, root, is_aside=False)
             await node.move(vault.store_path(root), vault.store_path(aside.root))
+            await _sync_all_nodes(node, root, is_aside=True)
         copied = await copier.mirror(aside, new)
         histories = await aside.server.deletion_records.collect_histories(copied)
         await new.store.server.deletion_records.write_inherited(histories)
@@ -154,6 +166,28 @@ async def renew_key(
         )
     )
     await node.delete(vault.store_path(aside.root), recursive=True)
+
+
+async def _sync_all_nodes(node: BaseClient, root: str, *, is_aside: bool) -> None:
+    """Wait until all nodes have this node's changes, and then pull theirs."""
+    store = vault.store_path(root + _OLD_STORE_SUFFIX if is_aside else root)
+    for _ in range(_MAX_ACKNOWLEDGEMENT_WAITS):
+        try:
+            await node.mkdir(store, consistency="strong")  # it exists, so this only waits
+        except UnconfirmedError:
+            continue
+        except QuorumError:
+            break
+        pulled = await node.call("POST", "/sync/trigger", deadline_s=LONG_TIMEOUT_S)
+        if not pulled["peers_failed"]:
+            return
+        break
+    state = f"{root} is safe, but unavailable until then" if is_aside else "its key is unchanged"
+    raise UnavailableError(
+        f"a node is offline or behind, and its changes to {root} would be left out. Check "
+        "`aeorsync cluster status`, and run this command again once all nodes are in sync, on a "
+        f"node that is connected to all others; {state}"
+    )
 
 
 async def _require_successor(aside: EncryptedStore, root: str) -> None:
