@@ -14,6 +14,7 @@ from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.tree import merkle
 from aeorsync.errors import (
     BadRequestError,
+    ConflictError,
     DeniedError,
     NotFoundError,
     PreconditionError,
@@ -30,7 +31,7 @@ from aeorsync.node.api.web.endpoint import (
     Routes,
     json_response,
 )
-from aeorsync.node.cluster.peers.scope import PeerScope
+from aeorsync.node.cluster.peers.scope import PeerScope, filters_split_folder
 from aeorsync.node.storage.records.purges import (
     Purge,
     changed_since_preview_error,
@@ -81,7 +82,7 @@ class PurgeRequest(RequestBody):
     "/system/purges",
     access=Audience.USER,
     request=PurgeRequest,
-    errors=(NotFoundError, PreconditionError),
+    errors=(ConflictError, NotFoundError, PreconditionError),
     parameters=(IDEMPOTENCY_KEY,),
 )
 async def purge(call: Call) -> Json[PurgedReply]:
@@ -98,6 +99,7 @@ async def purge(call: Call) -> Json[PurgedReply]:
         raise BadRequestError("path must name a file or folder; the root cannot be purged")
     repository = call.node.repository
     found = await call.run_queued(lambda: _preview(call.node, call.caller, path, request))
+    await _require_whole_folder(call.node, path)
     earlier = await blocking.run(_unpurged_earlier_paths, call, path)
     if request.dry_run:
         return json_response(_build_purge_reply(path, found, earlier, None))
@@ -128,6 +130,32 @@ async def list_purges(call: Call) -> Json[PurgesReply]:
     filtered = (await node.member.guarantees.voters()).filtered
     reply = await blocking.run(_purge_states, call, members | {node.member.node_id}, filtered)
     return list_response(call, reply, lambda one: one.id)
+
+
+async def _require_whole_folder(node: Node, path: TreePath) -> None:
+    """Reject the purge of a folder of which this node may receive only a part.
+
+    A peer knows the filters of its own connection, and spares the hidden files. A node behind that
+    peer would erase their history.
+    """
+    connections = node.member.connections.records()
+    if not any(filters_split_folder(path, one) for one in connections):
+        return
+    connected = {node.member.node_id, *(one.node_id for one in connections)}
+    has_distant_members = bool(await node.member.roster.current_ids() - connected)
+    if has_distant_members and not await blocking.run(_is_file_or_symlink, node, path):
+        raise ConflictError(
+            f"a peer filter may hide a part of {path} from this node, and other nodes would erase "
+            "that part too; nothing was changed. Purge the folder on a node that has all of it, "
+            "or purge single files"
+        )
+
+
+def _is_file_or_symlink(node: Node, path: TreePath) -> bool:
+    """Whether a path is, or was when it was deleted, a file or a symlink. Blocking."""
+    with node.repository.view() as view:
+        entry = view.entry_at(path)
+        return entry is not None and not any(one.is_folder for one in entry.versions)
 
 
 def _preview(node: Node, caller: Caller, path: TreePath, request: PurgeRequest) -> PurgePreview:

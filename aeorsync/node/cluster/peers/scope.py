@@ -39,7 +39,8 @@ from msgspec.structs import replace
 
 from aeorsync.core.auth import access
 from aeorsync.core.auth.access import Access
-from aeorsync.core.globs import Filter
+from aeorsync.core.equivalent_paths import to_nfc
+from aeorsync.core.globs import Filter, Glob, is_literal_path, literal_prefix
 from aeorsync.core.policies import PolicyTable
 from aeorsync.core.write_permissions import (
     EVERYTHING,
@@ -137,6 +138,33 @@ def filters_allow_path_from(
         _cached_scope((connection.sync_paths, connection.excludes)).filter.passes(path)
         and _cached_scope((connection.given_paths, connection.given_excludes)).filter.passes(path)
         for connection in direct or connections
+    )
+
+
+def filters_split_folder(folder: str, connection: PeerConnectionRecord) -> bool:
+    """Whether a connection may pass some paths in a folder, and hide others."""
+    own = connection.sync_paths, connection.excludes
+    scopes = [
+        _cached_scope(own),
+        _cached_scope((connection.given_paths, connection.given_excludes)),
+    ]
+    passes_some = all(
+        one.filter.passes(folder) or one.filter.includes_paths_below(folder) for one in scopes
+    )
+    return passes_some and not all(_passes_whole_folder(one, folder) for one in scopes)
+
+
+def _passes_whole_folder(scope: PeerScope, folder: str) -> bool:
+    """Whether every path below a folder certainly passes."""
+    inside = to_nfc(folder) + "/"
+    for text in scope.excludes or ():
+        prefix = to_nfc(literal_prefix(text)).rstrip("/") + "/"
+        if text.startswith("!") or inside.startswith(prefix) or prefix.startswith(inside):
+            return False
+    subtrees = (text for text in scope.sync_paths or ("/**",) if text.endswith("/**"))
+    return any(
+        is_literal_path(text[:-2]) and Glob.parse(text).matches(f"{folder}/name")
+        for text in subtrees
     )
 
 

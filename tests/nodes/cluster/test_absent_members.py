@@ -1,0 +1,56 @@
+"""Commands that cannot be undone refuse to run while they would destroy what a node lacks."""
+
+from pathlib import Path
+
+from aeorsync import Client
+from aeorsync.config.values import Exit
+from tests.support.commands.processes import SOON, Run
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, pair, wait_until
+
+
+def test_private_renew_waits_for_the_changes_of_an_offline_node(tmp_path: Path, run: Run) -> None:
+    old = {"AEORSYNC_PASSPHRASE": "sesame"}
+    both = old | {"AEORSYNC_NEW_PASSPHRASE": "barley"}
+    (entry := tmp_path / "monday").write_bytes(b"written on b")
+    with pair(tmp_path, *SOON) as (a, b):
+        with Client(a.url, a.key) as client:
+            client.make_private("/diary", passphrase="sesame")
+        await_idle(a, b)
+        a.stop()
+        run("put", str(entry), "/diary/monday", *b.client_flags, **old)
+        b.stop()
+        a.start()
+        before = a.paths()
+        renew = ("private", "renew", "/diary", "--yes")
+        refused = run(*renew, *a.client_flags, code=Exit.NODE_UNREACHABLE, **both)
+        assert b"cluster status" in b" ".join(refused.stderr.split())
+        assert a.paths() == before
+        b.start()
+        await_idle(a, b)
+        run(*renew, *a.client_flags, **both)
+        read = run("cat", "/diary/monday", *a.client_flags, AEORSYNC_PASSPHRASE="barley")
+        assert read.stdout == b"written on b"
+
+
+def test_a_folder_is_not_purged_on_a_node_that_receives_only_a_part_of_it(tmp_path: Path) -> None:
+    flags = (*SOON, "--topology", "explicit")
+    with (
+        NodeProcess(tmp_path / "a", *flags) as a,
+        a.start_peer(tmp_path / "b", *flags) as b,
+        a.start_peer(tmp_path / "c", *flags),
+    ):
+        await_idle(a, b)
+        a.request_json("PATCH", f"/sync/peers/{b.node_id}", json={"excludes": ["/docs/hr/**"]})
+        for path in ("/docs/hr/pay", "/docs/menu", "/docs/plan", "/photos/cat"):
+            a.put(path, path.encode())
+        a.delete("/docs/hr/pay")
+        wait_until(lambda: b.read("/photos/cat") and len(b.members()) == 3)
+        await_idle(a, b)
+
+        def purge(node: NodeProcess, path: str) -> int:
+            return node.request("POST", "/system/purges", json={"path": path}).status_code
+
+        assert purge(b, "/docs") == 409
+        assert b.read("/docs/plan") == b"/docs/plan"
+        assert (purge(b, "/docs/menu"), purge(b, "/photos"), purge(a, "/docs")) == (200,) * 3
