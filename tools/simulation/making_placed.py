@@ -85,6 +85,8 @@ def make_placed(seed: int) -> Schedule:
         some = maker.mixed(some, maker.scene(chance.choice(_SCENES)))
     if chance.random() < 0.2:
         some = [*maker.exchange(), *some]
+    if chance.random() < 0.3:
+        some = [*some, *maker.absence()]
     steps = (*first, *some)
     return Schedule(seed, nodes, steps, size="placed")
 
@@ -153,6 +155,24 @@ class PlacedMaker(Maker):
                     *([back] if chance.random() < 0.5 else []),
                 ],
             ),
+        ]
+
+    def absence(self) -> list[Step]:
+        """A node gives a file another name and stays away, while the others replace the file."""
+        chance, path = self._chance, self._chance.choice(PATHS[1:-1])
+        away, other = chance.sample(range(3), 2)
+        names = ("copy", away, path, "/e"), ("copy", away, path, "/d/t"), ("snapshot", away)
+        changes = ("put", other, path, 901), ("delete", other, path)
+        return [
+            ("put", other, path, 900),
+            ("sleep",),
+            ("collect", away, False, []),
+            ("isolate", away),
+            chance.choice(names),
+            *chance.choice(((), (("say no more", other),))),
+            chance.choice(changes),
+            ("put", other, path, 902),
+            ("weeks", 4),
         ]
 
     def _inner(self, name: str) -> Step:

@@ -13,6 +13,7 @@ import asyncio
 from collections.abc import Callable, Collection, Coroutine, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from itertools import permutations
 from types import SimpleNamespace
 from typing import Any, Final, cast
 from unittest.mock import patch
@@ -26,6 +27,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.replication.topology import Topology
+from aeorsync.core.times import DAY_MS
 from aeorsync.core.tree import merkle
 from aeorsync.core.versions import Content, Dot, Entry, Kind, Version, decode_entry, references
 from aeorsync.errors import AeorError, CorruptError, ReadOnlyError, UnavailableError
@@ -591,6 +593,30 @@ async def _sleep(run: Placed) -> None:
     """A day passes in which all nodes could talk."""
     await run.quiet()
     run.world.now += GRACE_MS + 1000
+
+
+@step("weeks", PLACED)
+async def _weeks(run: Placed, rounds: int) -> None:
+    """Months pass, in which only the nodes that reach each other talk, and all clean up."""
+    for _ in range(rounds):
+        run.world.now += 20 * DAY_MS
+        for at in range(len(run.nodes)):
+            if run.node(at) in run.up():
+                await STEPS["tend"](run, at)
+        for asker, server in permutations(run.up(), 2):
+            if run.can_talk(asker, server):
+                await run.cycle(asker, server)
+        for at in range(len(run.nodes)):
+            if run.node(at) in run.up():
+                await STEPS["thin"](run, at)
+                await run.collect(run.placed(at))
+        run.look()
+
+
+@step("isolate", PLACED)
+async def _isolate(run: Placed, at: int) -> None:
+    """A node reaches no other one."""
+    run.apart |= {frozenset((run.node(at).id, other.id)) for other in run.nodes}
 
 
 @step("settle", PLACED)

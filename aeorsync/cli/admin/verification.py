@@ -49,7 +49,7 @@ def _print_verify_result(found: VerificationResult, *, repair: bool, is_backup: 
     if found.elsewhere and is_backup:
         print_text(f"this backup lacks {describe_lacking(found.elsewhere)}", "yellow")
     elif found.elsewhere:
-        print_text(f"not checked, because they belong on other nodes: {found.elsewhere} files")
+        print_text(f"not checked, because only other nodes have them: {found.elsewhere} files")
     if not found.count:
         print_text("no damage", "green")
         return

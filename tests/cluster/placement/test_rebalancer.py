@@ -24,6 +24,7 @@ from tests.support.storage.maintenance import FakeDisk
 from tests.support.storage.repositories import memory_repository, put
 from tests.support.timing.clock import FakeClock
 from tools.simulation.placed import FOLDER, PlacedNode
+from tools.simulation.steps import STEPS
 
 
 async def test_files_are_fetched_again_when_the_copy_limit_is_removed(it: Story) -> None:
@@ -303,6 +304,9 @@ async def test_leaving_waits_for_files_of_a_folder_whose_copy_limit_was_removed(
 async def test_evicted_old_versions_are_not_fetched_again(it: Story) -> None:
     between = await save_twice(it)
     node = it.keepers[0]
+    for at in range(len(it.run.nodes)):
+        await STEPS["tend"](it.run, at)  # acknowledges the history
+    await it.run.quiet()
     it.run.world.now += 48 * HOUR_MS
     await it.run.collect(node, deleted=True)
     assert not node.holds(between)

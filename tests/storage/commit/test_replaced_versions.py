@@ -254,14 +254,15 @@ def test_version_replaced_by_a_node_without_history_is_retained_by_others(node, 
 
 
 @pytest.mark.parametrize("older", [[], [b"older"]], ids=["new file", "known file"])
+@pytest.mark.parametrize("apart_ms", [0, 20 * DAY_MS], ids=["soon", "weeks later"])
 def test_version_is_retained_after_two_saves_on_a_node_that_never_had_it(
-    node, other, clock, older
+    node, other, clock, older, apart_ms
 ) -> None:
     retained = [write_versions(node, clock, body) for body in older]
     exchange(node, other)
     missed = write_versions(node, clock, b"one", stands=2 * MIN_LIFETIME_MS)
     edit = write_versions(other, clock, b"two", base=missed.context, stands=2 * MIN_LIFETIME_MS)
-    write_versions(other, clock, b"three", stands=2 * MIN_LIFETIME_MS)
+    write_versions(other, clock, b"three", stands=2 * MIN_LIFETIME_MS + apart_ms)
     exchange(node, other)
     for one in (node, other):
         found = [past.version.id for past in sorted_past_versions(one)]

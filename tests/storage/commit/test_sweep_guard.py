@@ -2,7 +2,6 @@
 
 import pytest
 
-from aeorsync.core.paths import parse
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import decode_entry
 from aeorsync.errors import UnavailableError
@@ -11,7 +10,7 @@ from aeorsync.node.storage.maintenance.collector import GarbageCollector
 from aeorsync.node.storage.repository import Repository
 from tests.storage.shortcuts import winner
 from tests.support.cluster.fake_placement import FakePlacement
-from tests.support.storage.repositories import commit_operation, get, memory_repository, put
+from tests.support.storage.repositories import commit_operation, memory_repository, put
 from tests.support.timing.clock import FakeClock
 
 
@@ -62,18 +61,3 @@ def test_copying_a_remote_file_to_a_local_path_makes_its_content_owed(
     merge_entry_without_content(node, "/away/film")
     commit_operation(node, copy, "/away/film", "/mine")
     assert node.placement.has_missing_content
-
-
-def test_replaced_content_stays_for_a_day_in_case_a_peer_copied_it(
-    node: Repository, clock: FakeClock
-) -> None:
-    old = winner(node, "/away/text").content
-    node.policies.update(parse("/"), {"keep_versions": 0}).result(10)
-    put(node, "/away/text", b"new")
-    clock.now += 23 * HOUR_MS
-    GarbageCollector(node, clock).run(deleted=True)
-    assert b"".join(node.read(old)) == b"old"
-    clock.now += 26 * HOUR_MS
-    GarbageCollector(node, clock).run()
-    assert node.chunks_to_fetch([old])[0]
-    assert get(node, "/away/text") == b"new"

@@ -3,14 +3,13 @@
 import pytest
 
 from aeorsync.core.paths import to_key
-from aeorsync.node.storage.changes.operations import delete
 from aeorsync.node.storage.maintenance.collector import GarbageCollector
 from aeorsync.node.storage.maintenance.droppable_files import DroppableFiles, file_digest
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.store.base import EVICTION_PERMIT
 from tests.storage.shortcuts import conflict_versions, stored_chunk_ids
 from tests.support.cluster.fake_placement import FakePlacement
-from tests.support.storage.repositories import commit_operation, get, put
+from tests.support.storage.repositories import get, put
 from tests.support.timing.clock import FakeClock
 
 AWAY = "/away/film"
@@ -68,14 +67,3 @@ def test_invalidated_release_drops_nothing(node: Repository, clock: FakeClock, h
     assert found.chunks == 0
     assert found.held_back
     assert get(node, AWAY) == b"film" * 5000
-
-
-def test_a_file_that_was_just_moved_away_stays_even_if_deleted_files_go(
-    node: Repository, clock: FakeClock
-) -> None:
-    clock.now += 48 * 3_600_000
-    commit_operation(node, delete, AWAY)
-    clock.now += 3_600_000
-    assert GarbageCollector(node, clock).run(deleted=True).chunks == 0
-    clock.now += 48 * 3_600_000
-    assert GarbageCollector(node, clock).run(deleted=True).chunks == 1

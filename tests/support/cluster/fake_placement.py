@@ -13,6 +13,7 @@ class FakePlacement:
     is_limited: bool = True
     digest: str = "one"
     has_missing_content: bool = False
+    was_ever_limited: bool = True
     is_leaving: bool = False
     has_lost_packs: bool = False
     nodes: tuple[int, ...] = field(default=(2, 3))
@@ -22,6 +23,13 @@ class FakePlacement:
 
     def is_limited_at(self, key: bytes) -> bool:
         return not self.is_placed_here(key)
+
+    def may_be_partial(self, key: bytes, written_ms: int | None = None) -> bool:
+        del written_ms
+        return self.is_limited_at(key)
+
+    def may_lack_content(self, key: bytes) -> bool:
+        return self.is_limited_at(key)
 
     def holders(self, path: TreePath) -> tuple[int, ...]:
         del path

@@ -28,7 +28,7 @@ from blake3 import blake3
 from msgspec.structs import replace
 
 from aeorsync.core.encoders import encode_msgpack
-from aeorsync.core.paths import TreePath, from_key, to_key
+from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.replication.consistency import Level, is_level_satisfied
 from aeorsync.core.replication.cursors import Phase, parse_cursor
 from aeorsync.core.replication.topology import Topology
@@ -105,7 +105,7 @@ class Voters(msgspec.Struct, frozen=True):
         self, key: bytes, exclusion: QuorumExclusions
     ) -> tuple[QuorumExclusions, ...]:
         """Return the exclusions for the content of a path, if not all nodes store it."""
-        holders = None if self.placement is None else self.placement.holders(from_key(key))
+        holders = None if self.placement is None else self.placement.voting_holders(key)
         if holders is None:
             return ()
         return (
@@ -120,7 +120,9 @@ class Voters(msgspec.Struct, frozen=True):
             return set()
         if path is not None:
             return {*self._content_exclusions(to_key(path), self.unknown_path_exclusions)}
-        groups = {self.members.intersection(nodes) for nodes in self.placement.all_holders()}
+        groups = {
+            self.members.intersection(nodes) for nodes in self.placement.all_voting_holders()
+        }
         return {
             QuorumExclusions(self.members - nodes, self.unknown_path_exclusions.unsure)
             for nodes in groups

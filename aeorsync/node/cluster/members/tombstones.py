@@ -8,7 +8,9 @@
 `core.replication.knowledge` defines when a tombstone may be dropped. Publishing comes first, and a
 node drops only what its own published knowledge covers. Otherwise other nodes would wait forever
 for an acknowledgement that this node no longer has a reason to send. Nothing is written while no
-tombstone is old enough, so an idle cluster stays idle.
+tombstone is old enough, so an idle cluster stays idle. Where a folder limits its copies, a node
+acknowledges all tombstones and replaced versions regardless of their age, because the others keep
+that content until then (`storage.maintenance.awaited_history`).
 """
 
 import asyncio
@@ -38,6 +40,7 @@ from aeorsync.node.cluster.members.polls import (
     UnacknowledgedTombstone,
     can_poll,
 )
+from aeorsync.node.storage.commit.replaced_versions import parse
 from aeorsync.node.storage.records.members import ACKS, Members
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.store.base import Change
@@ -182,7 +185,7 @@ class TombstoneCollector:
         droppable: list[tuple[bytes, Entry]] = []
         pollable: list[UnacknowledgedTombstone] = []
         waiting = 0
-        is_awaited = False
+        is_awaited, was_limited = False, self._repository.placement.was_ever_limited
         members = self._members.current_ids()
         everybody = frozenset(members)
         replies = self._polls.read_replies()
@@ -192,6 +195,8 @@ class TombstoneCollector:
             is_retracted = ours is not None and not is_subset(ours, known)
             vectors = acknowledged_knowledge(acks, members, known)
             for key, data in view.tombstones(system=True):
+                if was_limited and not is_awaited:
+                    is_awaited = self._is_content_awaited(key, data, known, ours or {})
                 if key.startswith(REPLACED):
                     continue  # `storage.maintenance.thinning` removes them
                 entry = decode_entry(data)
@@ -223,6 +228,16 @@ class TombstoneCollector:
             pollable,
             everybody,
         )
+
+    def _is_content_awaited(
+        self, key: bytes, data: bytes, known: Knowledge, published: Knowledge
+    ) -> bool:
+        """Whether other nodes keep the content of a tombstone until this node publishes."""
+        entry = decode_entry(data)
+        if knows_all_versions(published, entry) or not knows_all_versions(known, entry):
+            return False
+        past = parse(key, data) if key.startswith(REPLACED) else None
+        return self._repository.placement.may_be_partial(key, past.arrived_ms if past else None)
 
     def _owes_knowledge(
         self, members: Sequence[int], acks: Mapping[int, Ack], *, is_awaited: bool

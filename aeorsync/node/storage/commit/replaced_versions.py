@@ -10,9 +10,12 @@ the path that it belongs to, whereas the rest of the system namespace is sent to
 
 The tombstone replicates like any deletion, and garbage collection preserves its chunks. The node
 that writes the newer version writes the tombstone in the same commit. If that node never had the
-replaced version, the nodes that receive the change within an hour write the tombstone. Each node
+replaced version, the nodes that had it write the tombstone when they receive the change. Each node
 removes it independently once newer versions cover its period (`core.thinning`). The tombstone
 cannot resurrect a deleted file, so no node has to wait for the others.
+
+Where a folder limits its copies, every replaced version is retained, even without a retention
+period, and nodes do wait (`storage.maintenance.awaited_history`).
 
 A deleted file has its tombstone at its own path. When something new is written there, that
 tombstone moves here and is marked ``deleted``. Directories are retained in the same way, but only
@@ -56,6 +59,7 @@ from aeorsync.node.storage.commit.succession import (
     newly_hidden_versions,
     superseded_versions,
 )
+from aeorsync.node.storage.content.remote_chunks import ContentPlacement
 from aeorsync.node.storage.tree.snapshot_records import REPLACED
 from aeorsync.node.storage.tree.views import View, is_system_key
 
@@ -77,7 +81,9 @@ MAX_BASE_SIZE: Final = 1 << 20
 _MAX_BASES: Final = 10_000
 
 
-def retain_replaced_versions(draft: Draft, retention_s: Callable[[TreePath], int]) -> None:
+def retain_replaced_versions(
+    draft: Draft, retention_s: Callable[[TreePath], int], placement: ContentPlacement
+) -> None:
     """Retain the versions that this operation replaces, or that a peer did not retain.
 
     Also records when the new states arrived. The versions that a long operation replaces were
@@ -93,56 +99,51 @@ def retain_replaced_versions(draft: Draft, retention_s: Callable[[TreePath], int
     for key, before, after in draft.edits(0):
         if is_system_key(key) or (before is not None and is_purged(before, after)):
             continue
-        for version in () if before is None else _versions_to_retain(draft, key, before, after):
-            if retention_s(from_key(key)):
-                retain_version(draft, key, version)
+        for old, is_wanted in (
+            () if before is None else _list_unretained(draft, key, before, after)
+        ):
+            is_due = is_wanted and retention_s(from_key(key))
+            if is_due or placement.may_be_partial(key, old.updated):
+                retain_version(draft, key, old)
         if key not in draft.peer_merged_keys:
             arrivals.record_change(key, before, after)
     arrivals.finish()
 
 
-def _versions_to_retain(draft: Draft, key: bytes, before: Entry, after: Entry) -> list[Version]:
-    """Return the versions that a change supersedes and that this node must retain."""
-    hidden = newly_hidden_versions(before, after)
-    if key in draft.peer_merged_keys:
-        lost = [
-            old
-            for old in replaced_versions(before, after)
-            if _was_replaced_unretained(draft, key, old, before, after)
-        ]
-        return lost + [
-            old for old in hidden if draft.entry(replaced_version_key(key, old) or b"") is None
-        ]
-    return [
-        old
-        for old in (*superseded_versions(before, after), *hidden)
-        if _is_worth_retaining(draft, old) or not _is_in_burst(draft, key, old)
-    ]
+def _list_unretained(
+    draft: Draft, key: bytes, before: Entry, after: Entry
+) -> list[tuple[Version, bool]]:
+    """Return the versions that a change supersedes and that no node has retained yet.
 
-
-def _was_replaced_unretained(
-    draft: Draft, key: bytes, version: Version, before: Entry, after: Entry
-) -> bool:
-    """Whether a peer recently replaced a version that no node has retained.
-
-    After an hour, a missing version may have been thinned out instead.
+    Each comes with whether the history wants it.
     """
-    record_key = replaced_version_key(key, version)
-    if record_key is None or draft.entry(record_key) is not None:
-        return False
-    # Its successor may have been replaced too, and then only this record is left as evidence.
-    unseen = draft.entry(unseen_version_key(key, version.id) or b"")
-    if unseen is not None and any(draft.now_ms - one.updated < HOUR_MS for one in unseen.versions):
-        return True
-    return any(
-        _is_direct_successor(successor, version, before)
-        and draft.now_ms - successor.updated < HOUR_MS
-        and (
-            successor.updated - version.updated >= MIN_LIFETIME_MS
-            or not _is_in_burst(draft, key, version)
-        )
-        for successor in after.versions
-    )
+    hidden = newly_hidden_versions(before, after)
+    if key not in draft.peer_merged_keys:
+        return [
+            (old, _is_worth_retaining(draft, old) or not _is_in_burst(draft, key, old))
+            for old in (*superseded_versions(before, after), *hidden)
+        ]
+    found = []
+    for old in (*replaced_versions(before, after), *hidden):
+        record_key = replaced_version_key(key, old)
+        if record_key is None or draft.entry(record_key) is not None:
+            continue
+        # Its successor may have been replaced too, and then only this record is left as evidence.
+        if old in hidden or draft.entry(unseen_version_key(key, old.id) or b"") is not None:
+            found.append((old, True))
+        elif direct := [one for one in after.versions if _is_direct_successor(one, old, before)]:
+            found.append((old, any(_is_record_overdue(draft, key, old, one) for one in direct)))
+    return found
+
+
+def _is_record_overdue(draft: Draft, key: bytes, version: Version, successor: Version) -> bool:
+    """Whether the peer that replaced a version should have retained it.
+
+    After an hour, the record may have been thinned out instead.
+    """
+    is_brief = successor.updated - version.updated < MIN_LIFETIME_MS
+    is_recent = draft.now_ms - successor.updated < HOUR_MS
+    return is_recent and not (is_brief and _is_in_burst(draft, key, version))
 
 
 def _is_direct_successor(successor: Version, version: Version, entry: Entry) -> bool:

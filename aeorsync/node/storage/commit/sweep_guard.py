@@ -14,14 +14,9 @@ Two kinds of files need no check:
   here.
 
 In folders with a limited number of copies, a file can get a new name on a node that lacks its
-content, through a move, a copy or replication. The change is accepted, and
-`protect_placed_content` prevents two problems:
-
-- The content belongs on this node but is never fetched. To prevent this, the node records that it
-  has content to fetch.
-- The nodes that have the content remove it as unreferenced before they receive the new name. To
-  prevent this, content that a commit replaces is touched and remains for a day, unless the disk is
-  full. Deleted content can be restored, and remains longer.
+content, through a move, a copy or replication. The change is accepted. If the content belongs on
+this node, `record_owed_content` makes the node fetch it. The nodes that have the content keep it
+until they know the new name (`storage.maintenance.awaited_history`).
 """
 
 from collections.abc import Callable, Collection
@@ -111,25 +106,17 @@ class SweepGuard:
         except CorruptError:
             return False
 
-    def protect_placed_content(self, draft: Draft) -> None:
-        """Protect the content of the files that the current operation adds or replaces."""
+    def record_owed_content(self, draft: Draft) -> None:
+        """Record it if the current operation adds a file that belongs here, but is missing."""
         placement = self._placement()
-        is_limited = placement.is_limited
-        self._was_limited |= is_limited
+        self._was_limited |= placement.is_limited
         if not self._was_limited:
             return
-        named, replaced = set[Content](), set[Content]()
+        named = set[Content]()
         for key, before, after in draft.edits():
-            if is_history_key(key):
-                continue  # history adds no names, and thinned versions may be removed
-            old, new = _file_contents(before), _file_contents(after)
-            # If the last limit was lifted, other nodes may not have all files yet.
-            if placement.is_limited_at(key) or not is_limited:
-                replaced |= old.keys() - new
-            if placement.is_placed_here(key):
+            if not is_history_key(key) and placement.is_placed_here(key):
+                old, new = _file_contents(before), _file_contents(after)
                 named |= {one for one, is_live in new.items() if is_live and one not in old}
-        for content in replaced:
-            self.touch_contents([content])
         if not self.touch_contents(named):
             placement.mark_content_missing()
 

@@ -155,6 +155,7 @@ class Writer:
         self._wall = wall
         self.sweep_guard = SweepGuard(store, placement)
         self._bases = ConflictBases(self.sweep_guard.touch_contents)
+        self._placement = placement
         self._version_retention_s = version_retention_s
         self._queue: queue.SimpleQueue[_Operation | None] = queue.SimpleQueue()
         self._free: list[Dot] = []  # see `Draft.reusable_dots`
@@ -234,7 +235,7 @@ class Writer:
             draft.begin_detached(by.author, last)
             try:
                 value = run(draft)
-                retain_replaced_versions(draft, self._version_retention_s)
+                retain_replaced_versions(draft, self._version_retention_s, self._placement())
                 detached: DetachedEdits | None = draft.detached_edits()
             except AeorError:
                 self._free.append(draft.last_dot)
@@ -452,9 +453,9 @@ class Writer:
             for step in self._closing_steps:
                 step(draft)
             self.sweep_guard.check_chunks_stored(draft)
-            self.sweep_guard.protect_placed_content(draft)
+            self.sweep_guard.record_owed_content(draft)
             self._bases.retain_bases(draft)
-            retain_replaced_versions(draft, self._version_retention_s)
+            retain_replaced_versions(draft, self._version_retention_s, self._placement())
             if by.stored_response is not None:
                 responses[by.stored_response.name] = by.stored_response.build_record(value)
         except Exception as error:  # noqa: BLE001 - the operation's caller gets it

@@ -49,6 +49,12 @@ class ContentPlacement(Protocol):
     def is_limited_at(self, key: bytes) -> bool:
         """Whether only some nodes store the content of the file with this tree key."""
 
+    def may_be_partial(self, key: bytes, written_ms: int | None = None) -> bool:
+        """Whether a member may list a version at this tree key without having its content.
+
+        With ``written_ms``, the time of the version, that includes limits that were lifted since.
+        """
+
     def holders(self, path: TreePath) -> tuple[int, ...] | None:
         """Return the nodes that store a file, owner first, or None if all nodes do."""
 
@@ -70,6 +76,10 @@ class FullPlacement:
 
     def is_limited_at(self, key: bytes) -> bool:
         del key
+        return False
+
+    def may_be_partial(self, key: bytes, written_ms: int | None = None) -> bool:
+        del key, written_ms
         return False
 
     def holders(self, path: TreePath) -> None:

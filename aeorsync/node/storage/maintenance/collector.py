@@ -46,6 +46,7 @@ from aeorsync.core.versions import Content
 from aeorsync.errors import BusyError, UnavailableError
 from aeorsync.node.storage.commit.tree_retention import COMPLETE_TREES
 from aeorsync.node.storage.maintenance import unfinished_downloads
+from aeorsync.node.storage.maintenance.awaited_history import AwaitedHistory
 from aeorsync.node.storage.maintenance.droppable_files import NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.node.storage.maintenance.eviction import (
     NO_EVICTION,
@@ -161,9 +162,9 @@ class GarbageCollector:
         """Collect garbage. Blocking; takes as long as reading all tree nodes.
 
         With ``deleted``, the chunks of deleted files are also swept, so those files can no longer
-        be undeleted on this node. With ``erase_all``, all garbage is erased from the store's files
-        regardless of its age, and a client that commits a recently touched chunk must upload it
-        again. For ``backup_days``, see `Store.compact`.
+        be undeleted on this node, except for the `AwaitedHistory`. With ``erase_all``, all garbage
+        is erased from the store's files regardless of its age, and a client that commits a
+        recently touched chunk must upload it again. For ``backup_days``, see `Store.compact`.
 
         ``check`` is called regularly and may raise an exception to end the collection. The
         collection also ends with `BusyError` (another collection is running), `CorruptError` (the
@@ -183,9 +184,6 @@ class GarbageCollector:
                 ran_ms = int((self._wall.monotonic() - self._created_s) * 1000)
                 before = now_ms - min(FULL_DISK_GRACE_MS, ran_ms)
             since = NEVER_MS if deleted else 0
-            if deleted and is_limited:
-                # A file may have moved to a path that other nodes store but have not fetched yet.
-                since = now_ms - DAY_MS
             if erase_all:
                 before, garbage = before if is_limited else NEVER_MS, 0.0
             plan = NO_EVICTION
@@ -302,6 +300,7 @@ class _CollectionRun:
             deleted_since=self.criteria.deleted_since,
             replaced_since=self.criteria.eviction.recent_since,
             evicted=self.criteria.eviction.keys,
+            is_awaited=AwaitedHistory(self.repository).includes,
             placement=self.repository.placement,
             droppable=self.criteria.droppable,
             is_precise=self._is_precise,

@@ -24,6 +24,7 @@ from aeorsync.core.chunks.packed import in_windows
 from aeorsync.core.plurals import format_count, format_size
 from aeorsync.core.times import DAY_MS, HOUR_MS, utc_datetime
 from aeorsync.node.storage.chunk_access import file_chunk_ids
+from aeorsync.node.storage.maintenance.awaited_history import AwaitedHistory
 from aeorsync.node.storage.maintenance.marking import GarbageMarker
 from aeorsync.node.storage.maintenance.thinning import BATCH, replaced_by_path
 from aeorsync.node.storage.repository import Repository
@@ -104,7 +105,7 @@ def plan_eviction(
     lacking = disk_space.total() // _FREE_SPACE_DIVISOR - disk_space.available_bytes()
     if not disk_space.is_low or lacking <= 0:
         return NO_EVICTION
-    recent_since = now_ms - HOUR_MS
+    recent_since, awaited = now_ms - HOUR_MS, AwaitedHistory(repository)
     marks = GarbageMarker(
         repository.store, randomness.bits(64), check, replaced_since=recent_since
     )
@@ -112,7 +113,7 @@ def plan_eviction(
         marks.add_head_tree(view.head.root)
         for root, name in retained_roots(repository).items():
             marks.add_snapshot_tree(root, name)
-        protected, expendable = _split_protected_versions(view, check)
+        protected, expendable = _split_protected_versions(view, awaited, check)
         blocking = _mark_and_measure_versions(repository, view, protected, marks, check)
         versions = _mark_and_measure_versions(repository, view, [*expendable], marks, check)
     swept = repository.store.compact(pack_garbage, lambda: True, dry_run=True).freed_bytes
@@ -126,7 +127,7 @@ def plan_eviction(
 
 
 def _split_protected_versions(
-    view: View, check: Callable[[], None]
+    view: View, awaited: AwaitedHistory, check: Callable[[], None]
 ) -> tuple[list[bytes], dict[bytes, int]]:
     """Return the keys of the protected versions, and the expendable ones.
 
@@ -136,8 +137,11 @@ def _split_protected_versions(
     times: dict[bytes, int] = {}
     for _, versions in replaced_by_path(view):
         check()
-        protected += (one.key for one in versions if not one.is_expendable)
-        times.update((one.key, one.past.until) for one in versions if one.is_expendable)
+        for one in versions:
+            if one.is_expendable and not one.is_awaited(awaited):
+                times[one.key] = one.past.until
+            else:
+                protected.append(one.key)
     return protected, dict(sorted(times.items(), key=itemgetter(1), reverse=True))
 
 

@@ -20,7 +20,7 @@ from blake3 import blake3
 from aeorsync.core.chunks.manifest import check_piece, check_references
 from aeorsync.core.digest_set import DigestSet
 from aeorsync.core.tree.nodes import EMPTY_ROOT, Node, child_id, decode_node
-from aeorsync.core.versions import Content, decode_entry
+from aeorsync.core.versions import Content, Entry, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.node.storage.content.files import FileReader, LostChunkError, NonQuarantiningSource
 from aeorsync.node.storage.content.missing_chunks import find_missing_chunks
@@ -49,6 +49,7 @@ class GarbageMarker:
         deleted_since: int = 0,
         replaced_since: int = 0,
         evicted: Container[bytes] = (),
+        is_awaited: Callable[[bytes, Entry], bool] = lambda _key, _entry: False,
         placement: ContentPlacement = FULL_PLACEMENT,
         droppable: DroppableFiles = NO_DROPPABLE_FILES,
         is_precise: bool = False,
@@ -57,14 +58,15 @@ class GarbageMarker:
 
         The chunks of files deleted before ``deleted_since`` (milliseconds since the Unix epoch)
         are not marked. The chunks of versions replaced before ``replaced_since`` are not marked
-        either, if their keys are in ``evicted`` or only a snapshot lists them. ``check`` is called
-        regularly and may raise an exception to stop the marking. For ``is_precise``, see
-        `BloomFilter`.
+        either, if their keys are in ``evicted`` or only a snapshot lists them. Neither applies to
+        an entry that ``is_awaited``. ``check`` is called regularly and may raise an exception to
+        stop the marking. For ``is_precise``, see `BloomFilter`.
         """
         self._check = check
         self._deleted_since = deleted_since
         self._replaced_since = max(deleted_since, replaced_since)
         self._evicted = evicted
+        self._is_awaited = is_awaited
         self._placement = placement if placement.is_limited else None
         self._files = droppable
         self._store = store
@@ -144,7 +146,8 @@ class GarbageMarker:
         since = self._replaced_since if is_evictable else self._deleted_since
         for version in decode_entry(data).versions:
             self.versions += 1
-            if version.deleted and version.updated < since:
+            is_old = version.deleted and version.updated < since
+            if is_old and not self._is_awaited(key, Entry((version,))):
                 continue
             try:
                 if is_elsewhere:

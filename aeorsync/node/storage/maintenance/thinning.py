@@ -15,7 +15,8 @@ expendable:
 
 Replaced versions cannot resurrect a deleted file, so each node removes them independently. A
 removed version is not fetched again from a peer, because this node has already seen it
-(`cluster.pull.plan`).
+(`cluster.pull.plan`). Where a folder limits its copies, even an expired version first waits for
+all members (`storage.maintenance.awaited_history`).
 """
 
 from collections.abc import Iterator, Sequence
@@ -31,6 +32,7 @@ from aeorsync.core.times import HOUR_MS
 from aeorsync.core.versions import MERGED_BASE, UNMERGED_BASE, Entry, Version, decode_entry
 from aeorsync.node.storage.commit.replaced_versions import parse
 from aeorsync.node.storage.commit.resolved_conflicts import PastVersion
+from aeorsync.node.storage.maintenance.awaited_history import AwaitedHistory
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.tree.snapshot_records import REPLACED, REPLACED_PATH
 from aeorsync.node.storage.tree.views import View
@@ -49,6 +51,10 @@ class ReplacedVersion(NamedTuple):
     data: bytes
     past: PastVersion
     is_expendable: bool
+
+    def is_awaited(self, awaited: AwaitedHistory) -> bool:
+        """Whether a member may still depend on its content."""
+        return awaited.includes(self.key, decode_entry(self.data), self.past.arrived_ms)
 
 
 def replaced_by_path(view: View) -> Iterator[tuple[bytes, list[ReplacedVersion]]]:
@@ -110,14 +116,18 @@ def remove_surplus_versions(repository: Repository) -> int:
     """Remove the surplus replaced versions of all paths and return their number. Blocking."""
     removed = 0
     repository.policies.retry_unreadable()
+    awaited = AwaitedHistory(repository)
+    awaited.remember()
     with repository.view() as view:
-        found = _find_surplus_tombstones(repository, view)
+        found = _find_surplus_tombstones(repository, view, awaited)
         while batch := list(islice(found, BATCH)):
             removed += repository.remove_tombstones(batch).result()
     return removed
 
 
-def _find_surplus_tombstones(repository: Repository, view: View) -> Iterator[tuple[bytes, Entry]]:
+def _find_surplus_tombstones(
+    repository: Repository, view: View, awaited: AwaitedHistory
+) -> Iterator[tuple[bytes, Entry]]:
     """Yield the tombstones that store the surplus replaced versions."""
     now_ms = repository.rate_limited_clock.now_ms()
     for path_key, versions in replaced_by_path(view):
@@ -125,5 +135,6 @@ def _find_surplus_tombstones(repository: Repository, view: View) -> Iterator[tup
         keep_ms = 1000 * repository.version_retention_s(from_key(path_key))
         gone = removable_versions(set(spans), now_ms, keep_ms)
         for one, span in zip(versions, spans, strict=True):
-            if span in gone and (one.is_expendable or now_ms - span.replaced >= keep_ms):
+            may_go = one.is_expendable or now_ms - span.replaced >= keep_ms
+            if span in gone and may_go and not one.is_awaited(awaited):
                 yield one.key, decode_entry(one.data)

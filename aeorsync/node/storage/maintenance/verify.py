@@ -288,7 +288,7 @@ class _VerificationRun:
         if where == CURRENT and visible.losers and key not in self._conflicts:
             self.found.add("conflict", path, "is in conflict but missing from the conflict list")
         known = frozenset() if where == CURRENT else self._current_contents(key)
-        may_lack = self._repository.placement.is_limited_at(key)
+        may_lack = self._repository.placement.may_lack_content(key)
         for version in entry.versions:
             if version.content not in known:
                 self._check_content(path, version, where, may_lack=may_lack)

@@ -13,9 +13,12 @@ different times, so no node may rely on another one's standing in:
                        as full until it has room for all of them
     a quorum           counts only holders
     a surplus file     is dropped only when all holders have it, including the full one
+
+Nodes also disagree about who has failed. A quorum therefore counts a failed holder until it is
+removed, and never the node that replaces it.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from collections.abc import Set as AbstractSet
 from typing import Final, NamedTuple
 
@@ -35,7 +38,7 @@ from aeorsync.node.storage.records.node_metadata import NodeMetadata, NodeMetada
 from aeorsync.node.storage.records.policies import Policies
 from aeorsync.node.storage.records.roles import Role, Roles
 from aeorsync.node.storage.store.base import PACKS_MISSING_SINCE
-from aeorsync.node.storage.store.local_records import RAW, TEXT, LocalRecord
+from aeorsync.node.storage.store.local_records import FLAG, RAW, TEXT, LocalRecord
 from aeorsync.node.storage.tree.snapshot_records import history_owner_key
 from aeorsync.node.storage.tree.views import is_system_key
 from aeorsync.runtime import randomness
@@ -44,6 +47,8 @@ _MISSING_CONTENT: Final = LocalRecord("placement", "owed", RAW)
 """Local record that this node lacks content it should have fetched with an entry."""
 _COMPLETE_DIGEST: Final = LocalRecord("placement", "whole", TEXT)
 """Local record of `Placement.complete_digest`, on a node that does not store all content."""
+_WAS_LIMITED: Final = LocalRecord("placement", "was limited", FLAG)
+"""Local record that this node has seen a limit, and has fetched everything since it was lifted."""
 _DIGITS: Final = 16
 _NO_NODES: Final = frozenset[int]()
 type PlacementRule = tuple[int | None, tuple[str, ...]]
@@ -87,6 +92,9 @@ class Placement:
         # Nodes that have been offline for so long that other nodes now store their copies.
         self.failed = _NO_NODES
         self.space = NodeSpace()
+        # Returns the nodes that this node's peer filters keep from the path with a tree key.
+        self.filtered_from: Callable[[bytes], AbstractSet[int]] = lambda _: _NO_NODES
+        self._was_limited = bool(_WAS_LIMITED.read(repository))
         self._missing_token = _MISSING_CONTENT.read(repository)
         self.has_lost_packs = (
             PACKS_MISSING_SINCE.read(repository) is not None
@@ -145,9 +153,33 @@ class Placement:
         return self.group_of(key) is not None
 
     @property
+    def was_ever_limited(self) -> bool:
+        """Whether this node knows, or has known, a folder that limits its copies."""
+        return self._was_limited or bool(self.complete_digest) or self.is_limited
+
+    def may_be_partial(self, key: bytes, written_ms: int | None = None) -> bool:
+        if self.is_limited_at(key):
+            return True
+        if written_ms is None or not self.was_ever_limited:
+            return False
+        return written_ms <= self._policies.changed_ms
+
+    @property
     def has_missing_content(self) -> bool:
         is_lifted = bool(self.complete_digest) and not self.is_limited
         return self.missing_content_token is not None or is_lifted
+
+    def may_lack_content(self, key: bytes) -> bool:
+        """Whether the content at a tree key can be missing here without having been lost.
+
+        That includes the files of a folder whose limit was lifted, until they have all arrived.
+        """
+        if self.is_limited_at(key):
+            return True
+        if self.has_lost_packs or not self.was_ever_limited:
+            return False
+        is_catching_up = self.has_missing_content or self.digest != self.complete_digest
+        return is_catching_up and not is_system_key(history_owner_key(key))
 
     @property
     def missing_content_token(self) -> bytes | None:
@@ -187,6 +219,8 @@ class Placement:
         if text:
             _COMPLETE_DIGEST.write(self._repository, text)
         else:
+            _WAS_LIMITED.write(self._repository, True)  # noqa: FBT003  # the record's value
+            self._was_limited = True
             _COMPLETE_DIGEST.remove(self._repository)
         self.complete_digest = text
 
@@ -216,10 +250,18 @@ class Placement:
             self._current_cache().map((group.copies, group.zones)).holders(group.partition) or None
         )
 
-    def all_holders(self) -> set[tuple[int, ...]]:
-        """Return every value other than None that `holders` can return."""
-        rules = {*self.rules().values()} - {EVERYWHERE}
-        return {nodes for rule in rules for nodes in self.placement_map(rule).partitions if nodes}
+    def voting_holders(self, key: bytes) -> tuple[int, ...] | None:
+        """Return the `holders` of the file at a tree key as they would be if none had failed."""
+        group = self.group_of(key)
+        if group is None:
+            return None
+        voting = self._current_cache().voting_map((group.copies, group.zones))
+        return voting.holders(group.partition) or None
+
+    def all_voting_holders(self) -> set[tuple[int, ...]]:
+        """Return every value other than None that `voting_holders` can return."""
+        known, rules = self._current_cache(), {*self.rules().values()} - {EVERYWHERE}
+        return {nodes for rule in rules for nodes in known.voting_map(rule).partitions if nodes}
 
     @property
     def digest(self) -> str:
@@ -291,6 +333,7 @@ class _PlacementCache:
         )
         self._maps: dict[PlacementRule, PlacementMap] = {}
         self._maps_with_stand_ins: dict[PlacementRule, PlacementMap] = {}
+        self._voting_maps: dict[PlacementRule, PlacementMap] = {}
 
     def matches_inputs(
         self,
@@ -308,6 +351,14 @@ class _PlacementCache:
         if rule not in self._maps:
             self._maps[rule] = self.compute_map(rule, _NO_NODES)
         return self._maps[rule]
+
+    def voting_map(self, rule: PlacementRule) -> PlacementMap:
+        """Return the cached map for a rule in which failed nodes keep their partitions."""
+        if rule not in self._voting_maps:
+            copies, zones = rule
+            voting = make_map(self._sites, copies, zones=zones, failed=self.leaving)
+            self._voting_maps[rule] = voting
+        return self._voting_maps[rule]
 
     def map_with_stand_ins(self, rule: PlacementRule) -> PlacementMap:
         """Return the cached map for a rule in which the stand-ins follow the holders."""

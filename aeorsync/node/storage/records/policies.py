@@ -16,7 +16,7 @@ discard versions. It keeps the others, because the folder's history is still sto
 from collections.abc import Collection
 from concurrent.futures import Future
 from contextlib import suppress
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 import msgspec
@@ -37,6 +37,7 @@ from aeorsync.core.policies import (
     parse_zones,
     to_glob,
 )
+from aeorsync.core.versions import decode_entry
 from aeorsync.core.write_permissions import check_writer_policies
 from aeorsync.errors import DECODE_ERRORS, BadRequestError, ConflictError, NotFoundError
 from aeorsync.node.storage.commit.draft import Draft
@@ -83,6 +84,7 @@ class Policies:
         self._last: dict[str, Policy] = {}
         # Names of the records that were unreadable at the last read.
         self.unreadable: tuple[str, ...] = ()
+        self._changed_ms = 0
         self._table = RecordCache(
             repository, POLICIES, self._read_all, PolicyTable(), private_folders=True
         )
@@ -97,6 +99,12 @@ class Policies:
     def cached_table(self) -> PolicyTable | None:
         """The cached policies, or None if any has changed since the last read. Never blocks."""
         return self._table.current() if self._table.is_fresh else None
+
+    @property
+    def changed_ms(self) -> int:
+        """When a policy was last changed or removed, in milliseconds since the Unix epoch."""
+        self._table.current()
+        return self._changed_ms
 
     def at(self, path: TreePath) -> PathPolicy:
         """Return the effective policy of a path."""
@@ -226,6 +234,8 @@ class Policies:
         unreadable: list[str] = []
         with self._repository.view() as view:
             children = list(islice(view.children(POLICIES, system=True), _MAX_READ))
+            rows = chain(view.walk(POLICIES, system=True), view.tombstones(POLICIES, system=True))
+            self._changed_ms = max((decode_entry(data).updated for _, data in rows), default=0)
         for child in children:
             record = name(child.path)
             policy = None if child.visible is None else self._read(child.visible)

@@ -1,0 +1,159 @@
+"""Tests that content with limited copies waits for absent members, however long they are away."""
+
+import pytest
+
+from aeorsync.core.paths import parse
+from aeorsync.core.times import DAY_MS, HOUR_MS
+from aeorsync.node.cluster.acknowledgements.voters import Voters
+from aeorsync.node.storage.changes.operations import copy, delete
+from aeorsync.node.storage.commit.replaced_versions import past_versions
+from aeorsync.node.storage.maintenance.thinning import remove_surplus_versions
+from aeorsync.node.storage.maintenance.verify import verify
+from aeorsync.node.storage.snapshots import snapshots
+from tests.support.cluster.placement import Story
+from tests.support.storage.maintenance import FakeDisk
+from tests.support.storage.repositories import put
+from tools.simulation.placed import FOLDER, PlacedNode
+from tools.simulation.steps import STEPS
+
+
+def isolate(it: Story, node: PlacedNode) -> None:
+    it.run.apart |= {frozenset((node.id, other.id)) for other in it.run.up()}
+
+
+async def exchange_acknowledgements(it: Story) -> None:
+    """Let the nodes that reach each other sync, and acknowledge what they have received."""
+    present = [node for node in it.run.up() if it.run.can_talk(node, it.keepers[0])]
+    for _ in range(2):
+        for asker in present:
+            for server in present:
+                if asker is not server:
+                    await it.run.cycle(asker, server)
+        for node in present:
+            await STEPS["tend"](it.run, it.run.nodes.index(node))
+
+
+async def clean_up_after(it: Story, wait_ms: int, *, deleted: bool = False) -> None:
+    """Let time pass, and have the holders remove all that they may."""
+    it.run.world.now += wait_ms
+    await exchange_acknowledgements(it)
+    for node in it.keepers:
+        await STEPS["thin"](it.run, it.run.nodes.index(node))
+        await it.run.collect(node, deleted=deleted)
+
+
+@pytest.mark.parametrize(
+    "situation", ["default", "no history", "lifted", "full disks", "emptied trash"]
+)
+async def test_a_copy_made_on_an_absent_node_keeps_its_content(it: Story, situation: str) -> None:
+    holder = it.keepers[0].repository
+    put(holder, it.path, b"an earlier cut")
+    it.run.world.now += 2 * DAY_MS
+    film = put(holder, it.path, b"the film").content
+    await it.run.quiet()
+    assert not it.writer.holds(film)
+    isolate(it, it.writer)
+    it.writer.repository.commit(lambda draft: copy(draft, it.path, parse("/d/kept"))).result(0)
+    it.run.world.now += HOUR_MS
+    if situation == "no history":
+        holder.policies.update(FOLDER, {"keep_versions": 0}).result(0)
+    elif situation == "lifted":
+        holder.policies.remove(FOLDER).result(0)
+        assert await it.keepers[0].keeper.rebalance()
+    elif situation == "full disks":
+        for node in it.keepers:
+            node.disk.disk_space = FakeDisk(size=10**6, free=10**4)  # type: ignore[misc]
+    if situation == "emptied trash":
+        holder.commit(lambda draft: delete(draft, it.path)).result(0)
+    else:
+        put(holder, it.path, b"another cut")
+    for _ in range(5):
+        for node in it.keepers:
+            node.disk.disk_space.is_under_pressure = situation == "full disks"
+        await clean_up_after(it, 20 * DAY_MS, deleted=situation == "emptied trash")
+    assert all(node.holds(film) for node in it.keepers)
+
+
+async def test_content_waits_for_the_tree_of_a_snapshot_that_has_only_been_announced(
+    it: Story,
+) -> None:
+    assert await it.drops()
+    there, holder = it.writer.repository, it.keepers[0].repository
+    put(there, "/unsent", b"makes the tree unique")
+    snapshots.commit(there, lambda draft: snapshots.make_snapshot(there, draft, "a", {})).result(0)
+    holder.policies.update(FOLDER, {"keep_versions": 0}).result(0)
+    put(holder, it.path, b"another cut")
+    for _ in range(3):
+        await clean_up_after(it, 2 * DAY_MS)
+    assert all(node.holds(it.content) for node in it.keepers)
+
+
+@pytest.mark.parametrize("absence", ["none", "removed", "filtered"])
+async def test_content_goes_once_all_members_that_may_list_it_know(
+    it: Story, absence: str
+) -> None:
+    holder = it.keepers[0]
+    if absence != "none":
+        isolate(it, it.writer)
+    if absence == "removed":
+        holder.members.remove(it.writer.id)
+    elif absence == "filtered":
+        holder.placement.filtered_from = lambda _: {it.writer.id}
+    holder.repository.policies.update(FOLDER, {"keep_versions": 0}).result(0)
+    put(holder.repository, it.path, b"another cut")
+    await clean_up_after(it, 2 * DAY_MS)
+    assert not holder.holds(it.content)
+
+
+async def test_an_absent_node_does_not_hold_back_folders_without_a_limit(it: Story) -> None:
+    holder = it.keepers[0].repository
+    isolate(it, it.writer)
+    it.run.world.now += HOUR_MS
+    for body in (b"first", b"second"):
+        put(holder, "/everywhere", body)
+    it.run.world.now += HOUR_MS
+    for _ in range(3):
+        await clean_up_after(it, 20 * DAY_MS)
+    with holder.view() as view:
+        assert not list(past_versions(view, parse("/everywhere")))
+
+
+async def test_acknowledgements_still_count_after_a_node_has_fallen_behind(
+    it: Story, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    holder = it.keepers[0]
+    put(holder.repository, it.path, b"another cut")
+    await clean_up_after(it, DAY_MS)
+    holder.repository.policies.update(FOLDER, {"keep_versions": 0}).result(0)
+    monkeypatch.setattr(holder.repository, "known_versions", dict)
+    holder.is_tending = True
+    assert remove_surplus_versions(holder.repository) == 1
+
+
+async def test_a_failed_holder_counts_toward_a_quorum_and_its_successor_does_not(
+    it: Story,
+) -> None:
+    holder, failed = it.keepers
+    it.run.missed.add((holder.id, failed.id))
+    await holder.keeper.rebalance()
+    assert failed.id not in (holder.placement.holders(it.path) or ())
+    members = frozenset(node.id for node in it.run.up())
+    voters = Voters(holder.id, members, {}, placement=holder.placement)
+    groups = {members - one.absent for one in voters.exclusions_for_keys([it.key])}
+    assert groups == {members, frozenset((holder.id, failed.id))}
+
+
+@pytest.mark.parametrize("has_limit_elsewhere", [False, True])
+async def test_files_on_their_way_after_a_lifted_limit_are_not_damage(
+    it: Story, *, has_limit_elsewhere: bool
+) -> None:
+    assert await it.drops()
+    node = it.writer
+    if has_limit_elsewhere:
+        node.repository.policies.update(parse("/other"), {"copies": 1}).result(0)
+    node.repository.policies.remove(FOLDER).result(0)
+    found = verify(node.repository)
+    assert (found.findings, found.elsewhere) == ([], 1)
+    assert await node.keeper.rebalance()
+    node.disk._chunks.pop(it.content.refs[:32])
+    assert [one.path for one in verify(node.repository).findings] == [it.path]
