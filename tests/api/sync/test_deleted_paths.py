@@ -6,6 +6,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.core.hashing import content_hash
+from aeorsync.core.times import DAY_MS, HOUR_MS
 from tests.api.api_requests import put
 from tests.support.api.nodes import NodeClient
 
@@ -43,9 +44,16 @@ def test_only_deleted_paths_are_listed_with_their_hashes(call: NodeClient, delet
 
 def test_a_node_in_its_first_sync_says_that_it_may_lack_deletions(call: NodeClient) -> None:
     body = {"paths": ["/a"]}
-    assert call.json("POST", "/sync/trash", json=body) == {"items": []}
+    assert call.json("POST", "/sync/trash", json=body).keys() == {"items", "forgotten_before"}
     with patch.object(call.here.node.member, "is_joining", new=True):
-        assert call.json("POST", "/sync/trash", json=body) == {"items": [], "is_joining": True}
+        assert call.json("POST", "/sync/trash", json=body)["is_joining"]
+
+
+def test_the_response_dates_each_deletion_and_the_end_of_the_trash(call, deleted) -> None:
+    now_ms = call.here.node.repository.now_ms()
+    reply = call.json("POST", "/sync/trash", json={"paths": ["/a/never"]})
+    assert reply["forgotten_before"] == pytest.approx(now_ms - 30 * DAY_MS, abs=HOUR_MS)
+    assert deleted["deleted_at"] == pytest.approx(now_ms, abs=HOUR_MS)
 
 
 def test_a_version_without_its_bytes_is_not_restorable(call: NodeClient, deleted) -> None:
@@ -86,7 +94,7 @@ def test_a_reader_of_the_old_path_learns_that_a_file_moved_but_not_where(call: N
 def test_a_long_response_names_the_remaining_paths(call, deleted, monkeypatch) -> None:
     monkeypatch.setattr("aeorsync.node.api.sync.deleted_paths._VERSIONS_PER_RESPONSE", 1)
     reply = call.json("POST", "/sync/trash", json={"paths": ["/a/d/x", "/a/d"]})
-    assert reply == {"items": [deleted], "remaining": ["/a/d"]}
+    assert (reply["items"], reply["remaining"]) == ([deleted], ["/a/d"])
 
 
 def test_too_many_paths_are_refused_and_invalid_ones_skipped(common: NodeClient) -> None:

@@ -56,6 +56,30 @@ def test_a_device_that_was_behind_brings_back_no_deleted_file_or_old_version(
         assert {"old", "link"}.isdisjoint(one.name for one in who.folder.iterdir())
 
 
+def test_a_device_without_any_record_brings_back_no_deleted_file(laptop: Make) -> None:
+    ada, bob = laptop(files=FILES), laptop()
+    ada.delete("deleted")
+    ada.sync()
+    renew(ada)
+    bob.run("sync", "forget", bob.folder)
+    (bob.folder / ".aeorsync-tmp-last-synced").unlink()
+    bob.sync(code=Exit.PROBLEMS)
+    ada.sync()
+    assert bob.files().keys() - ada.files().keys() == {"deleted"}
+
+
+def test_an_unsent_deletion_is_held_after_a_renewal(laptop: Make) -> None:
+    ada, bob = laptop(files=FILES), laptop()
+    renew(ada)
+    bob.delete("deleted")
+    bob.run("sync", "forget", bob.folder)
+    bob.sync(code=Exit.MASS_DELETION)
+    bob.run("sync", "release", bob.folder)
+    bob.sync()
+    ada.sync()
+    assert ada.files().keys() == bob.files().keys() == FILES.keys() - {"deleted"}
+
+
 def test_changes_that_a_device_made_before_it_was_set_up_again_are_kept(laptop: Make) -> None:
     ada, bob = laptop(files=FILES), laptop()
     ada.write({"both": "by ada"})

@@ -73,6 +73,23 @@ def write(device, files):
         (device.root / path).write_text(text)
 
 
+def test_a_copy_without_a_ledger_brings_no_deleted_file_to_a_lagging_node(
+    stack, tmp_path, home, far
+):
+    home.put("/docs/same", b"1")
+    await_idle(home, far)
+    laptop, script = (logged_in(stack, tmp_path, name, far) for name in ("laptop", "script"))
+    write(script, {"same": "1", "new": "1"})
+    assert script.once().returncode == 0
+
+    pause(home, far, is_paused=True)
+    home.put("/docs/deleted", b"1")
+    home.delete("/docs/deleted")
+    write(laptop, {"same": "1", "deleted": "1"})
+    assert laptop.once().returncode == Exit.PROBLEMS
+    assert (far.read("/docs/deleted"), contents(laptop)["deleted"]) == (None, "1")
+
+
 @pytest.mark.parametrize("flags", [(), ("--private",)], ids=["plain", "private"])
 @pytest.mark.parametrize("knows_it_lags", [False, True])
 def test_lagging_node_never_deletes_or_rolls_back_files_of_a_device(
