@@ -344,6 +344,8 @@ def test_clearing_out_an_ended_share_deletes_nothing_when_it_is_shared_again(nod
     for _ in range(2):
         home.sync()
         assert (node.paths(), home.files) == (stored, synced)
+    node.put("/bo/unshared.txt", b"changes the ETags of the folders that lead to the share")
+    stored.add("/bo/unshared.txt")
     home.write("own.txt", b"an upload shows that the app has finished with the share")
     assert home.sync() == 0
     (trip / "days/1.txt").unlink()

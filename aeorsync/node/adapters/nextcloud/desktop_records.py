@@ -203,6 +203,17 @@ class DesktopRecord:
         )
         self.update(decisions=decisions, resumed=resumed)
 
+    def record_listing(self, view: View, folder: TreePath) -> None:
+        """Record that the current run has listed a subfolder.
+
+        A folder that only leads to shared folders has no files to sync. Its ETag changes with
+        everything on the server, so most runs list it.
+        """
+        for root in self.state.roots:
+            is_file_in_folder = paths.parent(root) == folder and not view.is_folder(root)
+            if is_inside(folder, root) or is_file_in_folder:
+                self.record_progress("unfinished")
+
     def record_progress(self, progress: Progress) -> None:
         """Record what a request shows about the current run. ``unfinished`` is final."""
         if self.state.progress != "unfinished":

@@ -257,7 +257,7 @@ class RowSerializer:
             raise not_found_error(folder)
         if _FINGERPRINT not in self._names and state.progress != "unfinished":
             with locked_record(self._call) as record:
-                record.record_progress("unfinished")
+                record.record_listing(view, self._layout.to_server(folder))
         return "".join(
             format_row(f"{self._href_prefix}{quote(path)}/", _HELD_PROPERTIES.items())
             for path in held.union(*map(paths.ancestors, held))
