@@ -442,7 +442,7 @@ def test_an_unsent_deletion_is_held_when_its_record_is_outdated(a, b, loss, opti
     for _ in range(2):
         with pytest.raises(MassDeletionError) as held:
             b.sync(options)
-        assert held.value.paths == {"d/gone"}
+        assert held.value.paths == {"d/gone", "renamed"}
     assert_mentions(held.value.message, "--held remote", "--delete-remote")
     a.sync()
     assert ("d/gone" in a.names, "d" in b.names) == (True, False)

@@ -315,16 +315,17 @@ class DeletionGuard:
             )
         state.total = self._count_synced_files() - len(regenerable)
         routine = moves.keys() | regenerable
+        is_uncertain = state.summary is not None and state.summary.is_uncertain
+        uncertain = state.held.waiting if is_uncertain else frozenset()
         if side is Side.REMOTE:
             state.over_share_limit = self._check_shares(deleted.keys() - regenerable, moves)
-            routine -= state.over_share_limit
+            routine -= state.over_share_limit | uncertain
         elif not self._options.max_delete.is_strict:
             routine |= deleted.keys() & self._version_status.moved
         if self._context.stats.moved:  # `stages.follow` may have found held files at new paths
             settled = state.held.waiting.intersection(self._context.stats.synced_paths)
             routine |= settled - self._ledger.synced_states(settled).keys()
         earlier = recent.deletions(side, young_since_ms=self._now_ms - _YOUNG_DELETION_WINDOW_MS)
-        is_uncertain = state.summary is not None and state.summary.is_uncertain
         owners = self._find_owners(deleted.keys() | paths_of(earlier), regenerable, state.total)
         return SideFacts(
             planned=[
@@ -334,7 +335,7 @@ class DeletionGuard:
             routine=routine,
             owners=owners,
             over_share_limit=state.over_share_limit,
-            uncertain=state.held.waiting if is_uncertain else set(),
+            uncertain=uncertain,
             earlier=[deletion for deletion in earlier if deletion.path not in deleted],
             held=state.held,
             unchecked=unchecked,
