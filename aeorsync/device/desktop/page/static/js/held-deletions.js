@@ -26,7 +26,7 @@ export function heldDeletionsRow(folder, { side, count, can_release: canRelease 
     };
     openFormDialog(t`Delete ${files}?`, [paragraph(text)], t`Delete`, confirm, { danger: true });
   };
-  const detail = isKeptHere ? t`That is unusually many, so they are still on this computer.` : t`That is unusually many, so this computer has not deleted them on the server.`;
+  const detail = isKeptHere ? t`That is unusually many, so they are still on this computer.` : t`That may be a mistake, so this computer has not deleted them on the server.`;
   return h(
     "li",
     { class: "held-deletions" },
