@@ -95,6 +95,17 @@ async def test_damaged_chunk_is_refetched_in_the_background_after_a_restart(
         assert files(ours) == {"/a": b"precious"}
 
 
+async def test_chunks_that_no_peer_has_do_not_keep_the_others_waiting(
+    ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(source_module, "RESTORE_BATCH_CHUNKS", 2)
+    ours.store.quarantine([bytes([0, number]) * 16 for number in range(5)])
+    put(theirs, "/a", b"precious")
+    monkeypatch.setattr(source_module, "RESTORE_PAUSE_S", 0.01)
+    async with in_background(make_fetcher(damaged(ours), peer).run()):
+        await until(lambda: not ours.missing_chunks([NAME]))
+
+
 async def test_background_repair_works_over_a_connection_too_slow_for_reads(
     ours: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:

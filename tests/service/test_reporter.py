@@ -14,6 +14,7 @@ from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.core.paths import parse
 from aeorsync.device.folder.disk.root import RootGoneError
 from aeorsync.device.folder.ledger import pause
+from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.ledger.private_key import FILE, PrivateKey, write_key
 from aeorsync.device.folder.ledger.registry import FolderRecord, FolderState, StatusRecord
 from aeorsync.device.folder.ledger.user_pauses import Pauses
@@ -48,6 +49,7 @@ class Laptop:
         self.current_address = "http://a:1"
         self.status.set_fields(login_id=self.login_id)
         self.attention: list[AttentionItem] = []
+        self.damage: dict[str, str] = {}
         self.reporter = Reporter(
             folder,
             self.status,
@@ -62,7 +64,7 @@ class Laptop:
             await asyncio.Event().wait()
         if self.error is not None:
             raise self.error
-        return {"ok": True, "attention": msgspec.to_builtins(self.attention)}
+        return {"ok": True, "attention": msgspec.to_builtins(self.attention), **self.damage}
 
     async def close(self) -> None:
         pass
@@ -122,6 +124,18 @@ async def test_an_idle_client_reports_that_another_folder_was_forgotten(laptop: 
     shutil.rmtree(other.folder)
     await laptop.tick(REPORT_INTERVAL_S)
     assert len(laptop.requests[-1].known_folders or ()) == 1
+
+
+async def test_new_damage_on_the_server_requests_one_full_pass(laptop: Laptop) -> None:
+    laptop.complete_pass()
+    with Ledger(laptop.record.ledger) as ledger:
+        requests = []
+        for laptop.damage in ({}, {"damage": "1"}, {"damage": "1"}, {"damage": "2"}):
+            await laptop.tick(REPORT_INTERVAL_S)
+            ledger.detect_external_writes()
+            requests.append(bool(ledger.journal.needs_rescan))
+            ledger.journal.needs_rescan = None
+    assert requests == [False, True, False, True]
 
 
 async def test_an_unchanged_attention_list_is_not_written_again(

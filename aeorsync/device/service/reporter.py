@@ -3,7 +3,7 @@
 A report is sent within a second of a new state or a finished pass, every `REPORT_INTERVAL_S`
 otherwise, and when the client exits. During a sync, reports use a connection of their own. Their
 failures are ignored, so they never disturb syncing. The replies say what needs attention
-(`attention`).
+(`attention`), and whether the server has lost content (`folder.stages.repair`).
 
 A report names the path on the server and nothing else. Of a path inside a private folder it names
 only the private folder's root. No report is sent until the client knows which case applies.
@@ -26,6 +26,7 @@ from aeorsync.config.folders import SyncFolder
 from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.device.folder.ledger import pause
+from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.ledger.private_key import PrivateKey, read_key
 from aeorsync.device.folder.ledger.registry import (
     FolderRecord,
@@ -44,6 +45,7 @@ from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait, loop_time
 from aeorsync.system import files, user
+from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.device_reports import (
     MAX_KNOWN_FOLDERS,
     MAX_TEXT,
@@ -137,6 +139,7 @@ class Reporter:
         self._key: PrivateKey | None = None
         self._is_plain = False  # whether the folder is known not to be private
         self._has_sent_known_folders = False
+        self._server_damage = ""  # `ReportReply.damage` of the last reply
         # The status record may still describe an earlier run, so these come from events.
         self._passes = 0
         self._has_compared = False
@@ -255,11 +258,22 @@ class Reporter:
         self._has_sent_known_folders = True
         address = self._client.current_address
         with suppress(AeorError, OSError, msgspec.ValidationError):
-            await blocking.run(self._store_attention, reply, address, is_final=is_final)
+            parsed = msgspec.convert(reply, ReportReply)
+            await blocking.run(self._store_attention, parsed.attention, address, is_final=is_final)
+            if not is_final and (damage := parsed.damage or "") != self._server_damage:
+                await blocking.run(self._request_full_pass)
+                self._server_damage = damage
 
-    def _store_attention(self, reply: object, address: str, *, is_final: bool) -> None:
+    def _request_full_pass(self) -> None:
+        """Have a watching client compare everything, and so repair the server. Blocking."""
+        if self._status.record.has_ledger:
+            with Ledger(self._status.record.ledger) as ledger:
+                ledger.journal.needs_rescan = True
+
+    def _store_attention(
+        self, items: list[AttentionItem], address: str, *, is_final: bool
+    ) -> None:
         """Store the list in a reply, unless the user has logged out since. Blocking."""
-        items = msgspec.convert(reply, ReportReply).attention
         login_id = self._status.status_record.login_id
         if items and login_id != self._identify_login():
             return

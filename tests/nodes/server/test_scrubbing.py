@@ -2,9 +2,11 @@
 
 import json
 import os
+import sqlite3
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from unittest.mock import patch
 
@@ -13,7 +15,13 @@ import pytest
 from aeorsync.core.times import DAY_MS, DAY_S
 from tests.support.commands.processes import SOON
 from tests.support.nodes.idle import await_idle
-from tests.support.nodes.processes import NodeProcess, await_peer_connections, mesh, wait_until
+from tests.support.nodes.processes import (
+    NodeProcess,
+    await_peer_connections,
+    mesh,
+    pair,
+    wait_until,
+)
 from tests.support.processes.patches import patched
 from tests.support.seeded import seeded_bytes
 from tests.support.storage.rot import rot
@@ -138,3 +146,15 @@ def test_a_node_with_the_last_good_copy_leaves_only_after_another_one_has_it(
         run("cluster", "leave", *leaver.client_flags)
         leaver.kill()
         assert first.read("/photo.jpg") == PHOTO
+
+
+def test_a_damaged_tree_node_is_replaced_from_a_peer(tmp_path: Path) -> None:
+    with pair(tmp_path, *SOON) as (node, peer):
+        node.put("/a file with a recognizable name", b"text")
+        await_idle(node, peer)
+        with closing(sqlite3.connect(node.data / "meta.sqlite3")) as database, database:
+            query = "UPDATE nodes SET body = zeroblob(9) WHERE instr(body, ?)"
+            assert database.execute(query, (b"recognizable",)).rowcount
+        assert node.post("/system/repair")["damaged_nodes"]
+        node.restart()
+        assert node.read("/a file with a recognizable name") == b"text"

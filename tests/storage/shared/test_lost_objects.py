@@ -8,11 +8,15 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.core.chunks import manifest
+from aeorsync.core.times import DAY_MS
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.node.storage.changes.operations import FileState, put_file
+from aeorsync.node.storage.maintenance import scrub_round
 from aeorsync.node.storage.maintenance.scrub import scrub
+from aeorsync.node.storage.maintenance.scrub_round import ScrubRound
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.shared.opening import open_store
+from aeorsync.node.storage.store import checking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_location import SharedStoreLocation
 from tests.storage.shared.backends import SharedBackend
@@ -133,3 +137,18 @@ def test_every_scrub_reports_the_files_with_lost_objects(world: World) -> None:
         assert found.files["/film"] <= set(found.damaged_chunks)
     upload_film(repository)
     assert scrub(repository).files == {}
+
+
+def test_another_process_continues_the_monthly_read_and_finds_lost_objects(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(checking, "_CHUNKS_PER_BATCH", 1)
+    monkeypatch.setattr(scrub_round, "_SAVE_INTERVAL_S", 0)
+    first, second = world.start(), world.start()
+    upload_film(first)
+    total = first.sizes().chunks
+    next(ScrubRound(first.store, SystemClock(), DAY_MS).read_share())
+    world.lose()
+    steps = list(ScrubRound(second.store, SystemClock(), DAY_MS).read_share())
+    assert len(steps) == total - 1
+    assert set(first.lost_chunks.list_to_fetch(total)) == set().union(*steps) != set()
