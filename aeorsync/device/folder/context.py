@@ -16,6 +16,7 @@ from aeorsync.device.folder.ledger.items import Identities
 from aeorsync.device.folder.ledger.journal import ChangeKind
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.model import local
+from aeorsync.device.folder.model.deletion_order import DeletionOrder
 from aeorsync.device.folder.model.events import (
     Event,
     Outcome,
@@ -30,6 +31,7 @@ from aeorsync.device.folder.model.permissions import remembered
 from aeorsync.device.folder.model.remote import RemoteScope, Server, is_folder
 from aeorsync.device.folder.model.steps import Download, SentChange
 from aeorsync.device.folder.saves.bases import SaveBases
+from aeorsync.device.folder.saves.replaced_files import ReplacedFiles
 from aeorsync.device.folder.transfers import RequestSizer, TransferManager
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply
@@ -210,7 +212,7 @@ class PassContext(msgspec.Struct):
             nothing scans the folder.
         refilled_paths: The paths whose synced files are in another synced folder now. The files
             that have taken their place are new items.
-        unsent_renames: See `SyncPair.unsent_renames`.
+        replaced_files: See `SyncPair.replaced_files`. None outside of a pass.
         lender: See `SyncPair.lender`.
     """
 
@@ -231,7 +233,8 @@ class PassContext(msgspec.Struct):
     save_bases: SaveBases | None = None
     missing_directories: frozenset[str] | None = None
     refilled_paths: set[str] = set()
-    unsent_renames: dict[str, str] = {}
+    deletion_order: DeletionOrder = msgspec.field(default_factory=DeletionOrder)
+    replaced_files: ReplacedFiles | None = None
     lender: Lender | None = None
 
     @property

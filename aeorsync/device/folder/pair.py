@@ -1,6 +1,7 @@
 """The inputs of a sync pass: the folder and server to sync, and the paths to examine."""
 
 import asyncio
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -11,11 +12,13 @@ from aeorsync.device.folder.disk.root import SafeRoot
 from aeorsync.device.folder.ledger.backlog import Addition, Amount, Backlog
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.local_checks.private_folders import PrivateFolders
+from aeorsync.device.folder.model.deletion_order import WaitingDeletions
 from aeorsync.device.folder.model.options import Options
 from aeorsync.device.folder.model.remote import RemoteScope, Server
 from aeorsync.device.folder.plan.growing_directories import GrowingDirectories
 from aeorsync.device.folder.plan.open_files import OpenFiles
 from aeorsync.device.folder.saves.bases import SaveBases
+from aeorsync.device.folder.saves.replaced_files import ReplacedFiles
 from aeorsync.device.folder.transfers import TransferManager
 from aeorsync.runtime.clock import WallClock
 
@@ -70,6 +73,7 @@ class SyncPair(msgspec.Struct):
 
     Attributes:
         save_bases: Tracks the versions that programs have open.
+        replaced_files: The replaced and deleted files that programs may still write.
         backlog: The additions that wait for later passes (`stages.set_aside`).
         private: The same object as ``server`` if the folder is private, otherwise None.
         private_folders: Recognizes this machine's private folders on disk.
@@ -93,8 +97,8 @@ class SyncPair(msgspec.Struct):
             example because the destination exists, it must still sync these paths.
         moved_out_of_sight: The old paths of items that were moved to deselected or invalid paths.
             Every pass scans them, to learn whether they still wait.
-        unsent_renames: The old paths of renamed and edited files, by the new paths that the server
-            has yet to get (`upload.renames`).
+        waiting_deletions: The contents of `Journal.waiting_deletions`.
+        queued_paths: Returns the changed paths that a watcher keeps for later passes.
         invalid_name_parents: The directories in which scans have skipped invalid names.
         pending_paths: Paths that are not ignored and may still have a pending remote change.
         growing_directories: New directories that are not uploaded until they stop growing.
@@ -114,6 +118,7 @@ class SyncPair(msgspec.Struct):
     clock: WallClock
     transfers: TransferManager
     save_bases: SaveBases
+    replaced_files: ReplacedFiles
     backlog: Backlog
     private: PrivateServer | None = None
     private_folders: PrivateFolders = msgspec.field(default_factory=PrivateFolders)
@@ -129,7 +134,8 @@ class SyncPair(msgspec.Struct):
     problem_paths: set[str] = set()
     waiting_for_moves: frozenset[str] = frozenset()
     moved_out_of_sight: frozenset[str] = frozenset()
-    unsent_renames: dict[str, str] = {}
+    waiting_deletions: list[WaitingDeletions] = []
+    queued_paths: Callable[[], Iterable[str]] = tuple
     invalid_name_parents: set[str] = set()
     pending_paths: set[str] = set()
     growing_directories: GrowingDirectories = msgspec.field(default_factory=GrowingDirectories)

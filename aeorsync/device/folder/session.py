@@ -15,8 +15,8 @@ the paths that change in the meantime.
 import asyncio
 from collections.abc import Callable
 from contextlib import ExitStack, nullcontext, suppress
-from functools import partial
 from importlib import import_module
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self
 
@@ -55,6 +55,7 @@ from aeorsync.device.folder.model.remote import RemoteScope, Server
 from aeorsync.device.folder.moves import synced_path
 from aeorsync.device.folder.pair import ScanScope, SyncPair
 from aeorsync.device.folder.saves.bases import SaveBases
+from aeorsync.device.folder.saves.replaced_files import ReplacedFiles
 from aeorsync.device.folder.stages.shares import convert_to_home
 from aeorsync.device.folder.status import Status, read_status
 from aeorsync.device.folder.sync_pass import SyncPass
@@ -219,6 +220,7 @@ class FolderSync:
             PassTriggers,
             listen_to_current_path,
             listen_to_folder,
+            listen_to_replaced_files,
         )
 
         # Loaded now: the first change must not wait for them, and an upgrade may replace them.
@@ -234,6 +236,7 @@ class FolderSync:
         # Start watching first, or changes made during the first pass could be missed.
         async with self._create_watcher(report) as watch:
             self._watcher, self._pace = watch, watch.pace
+            pair.queued_paths = lambda: chain(watch.paths_being_written(), triggers.queued_paths())
             meter = ProgressMeter(
                 pair.transfers,
                 report,
@@ -247,6 +250,7 @@ class FolderSync:
                 listen_to_current_path(pair, triggers),
                 self._rescan_after_releases(triggers),
                 self._rescan_after_refill(triggers),
+                listen_to_replaced_files(pair.replaced_files, triggers, watch.pace),
                 poll_confirmations(pair, triggers, watch.pace),
                 self._lend_in_background(),
                 self._sync_continuously(triggers, meter, retry or Retry(report)),
@@ -366,7 +370,7 @@ class FolderSync:
                     with suppress(AeorError):  # the ledger may be the reason for the failure
                         await blocking.run(self._open_pair.save_bases.update, None)
                     meter.record_failure()
-                    await retry.wait(seconds, partial(_wait_for_remote_change, triggers))
+                    await retry.wait(seconds, triggers.wait_for_remote_change)
                 scan_scope = await self._wait_for_trigger(triggers)
 
     async def _run_holding_disk(
@@ -385,6 +389,7 @@ class FolderSync:
 
     def _release_idle_disk(self) -> None:
         if self._may_be_ejected and not self._is_in_pass and self._open_pair.transfers.is_idle:
+            self._open_pair.replaced_files.close_unchanged()
             self._open_pair.root.release()
             if self.folder_lock:
                 self.folder_lock.suspend()
@@ -664,7 +669,9 @@ class FolderSync:
             save_bases=SaveBases(
                 root, ledger, clock, None if self._on_demand is None else self._on_demand.reads
             ),
+            replaced_files=ReplacedFiles(root, ledger, clock),
             backlog=Backlog(ledger),
+            waiting_deletions=ledger.journal.waiting_deletions or [],
             private=self._private,
             private_folders=self._private_folders,
             mount=mount,
@@ -677,16 +684,10 @@ class FolderSync:
             if self._pair is not None:
                 if not self.options.dry_run:
                     self._pair.save_bases.close()
+                self._pair.replaced_files.close()
                 self._pair.backlog.clear()
                 self._increment_generation()
                 if self._full_pass_ms:
                     with suppress(AeorError):  # with an older time, a fresh start deletes less
                         self._pair.ledger.journal.last_full_pass_ms = self._full_pass_ms
         self._pair = None
-
-
-async def _wait_for_remote_change(triggers: PassTriggers) -> None:
-    """Wait until the server reports a change."""
-    while not (triggers.has_remote_changes and triggers.urgent_changes.is_set):
-        triggers.wakeup.clear()
-        await triggers.wakeup.wait()

@@ -11,6 +11,7 @@ run in this order, and each takes the result of those before it:
     plan       chooses the steps, and postpones those that wait (`stages.planning`)
     report     tells the server which items have vanished (`moves.vanished`)
     guard      holds mass deletions until the user decides (`guard.deletion_guard`)
+    order      lets deletions wait for the files that may replace them (`stages.waiting_deletions`)
     execute    downloads, uploads and updates conflict copies (`stages.execute`)
     clean up   removes obsolete temporary files
 
@@ -46,7 +47,12 @@ from aeorsync.device.folder.guard.holds import MassDeletionError
 from aeorsync.device.folder.ledger import deselected
 from aeorsync.device.folder.ledger.registry import ARRIVAL_SUFFIX, DEPARTURE_SUFFIX, FolderRecord
 from aeorsync.device.folder.model import local
-from aeorsync.device.folder.model.events import Planned, PlannedAction, ProblemReason, Report
+from aeorsync.device.folder.model.events import (
+    Planned,
+    PlannedAction,
+    ProblemReason,
+    Report,
+)
 from aeorsync.device.folder.model.local import LocalChanges
 from aeorsync.device.folder.model.steps import Plan, paths_of
 from aeorsync.device.folder.model.waits import LARGE_SHARE, OUTSIDE_LINK, Until, Wait
@@ -55,7 +61,7 @@ from aeorsync.device.folder.plan import deleted_directories, shared_folders
 from aeorsync.device.folder.plan.ignore_files_first import has_deleted_rules
 from aeorsync.device.folder.scan import same_file
 from aeorsync.device.folder.scan.ignore import Ignore, PathFilter
-from aeorsync.device.folder.stages import planning
+from aeorsync.device.folder.stages import planning, waiting_deletions
 from aeorsync.device.folder.stages.collect import ChangeCollector, Changes, is_of_directory
 from aeorsync.device.folder.stages.shares import check_shares
 from aeorsync.device.folder.stages.verify import VerifiedChanges, verify_changes
@@ -91,7 +97,7 @@ class SyncPass:
             urgent_changes,
             pair.tries,
             save_bases=pair.save_bases,
-            unsent_renames=pair.unsent_renames,
+            replaced_files=pair.replaced_files,
             lender=pair.lender,
         )
         self._ledger = pair.ledger
@@ -112,9 +118,12 @@ class SyncPass:
         offered = {
             path for path in finished if path in transfers.uploads or path in transfers.downloads
         }
+        replaced = self._pair.replaced_files
+        rescued = await blocking.run(replaced.rescue, self._context.report) if replaced else set()
         if self._scan_scope.paths is not None:
-            paths = self._scan_scope.paths | finished | transfers.read_ahead.paths
+            paths = self._scan_scope.paths | finished | transfers.read_ahead.paths | rescued
             paths |= self._pair.moved_out_of_sight | self._pair.waiting_for_moves
+            paths |= waiting_deletions.find_deletions_behind(self._pair, paths)
             self._scan_scope = replace(self._scan_scope, paths=paths)
         try:
             # An edit that the server has lost is planned only by a pass that reads its changes.
@@ -244,7 +253,10 @@ class SyncPass:
         if pair.backlog.is_in_use:
             await blocking.run(self._accept_additions, verified, plan)
         await self._plan_deleted_directories(plan, changes.rules)
-        await self._execute_plan(plan)
+        async with waiting_deletions.tracking(
+            pair, scan_scope, context, plan, verified.local.changes, changes.problems
+        ):
+            await self._execute_plan(plan)
         may_end_hold = await guard.finish()
         await blocking.run(self._clean_up, verified, planned)
         if pair.mount is not None:
@@ -380,34 +392,23 @@ class SyncPass:
         the name of another one would then count as its save, and get its links and edits. Without
         a watcher, one that has taken the name of a new file would count as that, and lose its
         denials.
+
+        The other hard links of an edited file are added too, because no event reports them.
         """
         pair, scan_scope = self._pair, self._scan_scope
         inodes = same_file.find_replacing_inodes(scanned)
         is_partial = scan_scope.paths is not None
         if is_partial and not scan_scope.is_from_watcher(is_watching=pair.is_watching):
             inodes |= same_file.find_arrived_inodes(scanned, pair.wide_scan_ns)
-        sources = self._find_ends_of_unsent_renames(scanned)
-        if inodes:
-            sources.update(await blocking.run(self._ledger.find_by_inodes, inodes))
+        if is_partial and (edited := same_file.find_edited_in_place(scanned)):
+            inodes |= await blocking.run(same_file.find_hard_linked, pair.root, edited)
+        sources = await blocking.run(self._ledger.find_by_inodes, inodes) if inodes else set()
         # Each is added only once, because a hard link or an unreadable path never shows a change.
         missed = sources.difference(scanned, self._rescanned_sources)
         self._rescanned_sources |= missed
         if missed and scan_scope.paths is not None:
             self._scan_scope = replace(scan_scope, paths=scan_scope.paths | missed)
         return bool(missed)
-
-    def _find_ends_of_unsent_renames(self, scanned: LocalChanges) -> set[str]:
-        """Return both paths of the unsent renames that a partial pass has come across."""
-        if self._scan_scope.paths is None:
-            return set()
-        named = self._scan_scope.paths  # a path that was never synced vanishes without a change
-        return {
-            path
-            for ends in self._pair.unsent_renames.items()
-            if any(end in scanned or local.is_within(end, named) for end in ends)
-            for path in ends
-            if not local.is_within(path, named)
-        }
 
     async def _is_behind_renames(
         self, changes: LocalChanges, attempted: set[tuple[str, str]]
@@ -541,8 +542,6 @@ class SyncPass:
         if plan.downloads:
             await reassign_partials(context, plan)
         await self._cancel_obsolete_transfers(plan)
-        if self._scan_scope.paths is None and not plan.needs_full_pass:
-            pair.unsent_renames.clear()  # the push finds those that remain
         with (
             pair.transfers.prioritize_small_files() if self._has_new_work(plan) else nullcontext()
         ):

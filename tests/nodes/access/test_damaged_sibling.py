@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from aeorsync.config.values import Exit
 from tests.support.commands.command_runner import commands_in_one_process, runner
 from tests.support.messages import assert_mentions
 from tests.support.nodes.processes import NodeProcess
@@ -89,3 +90,20 @@ def test_a_damaged_status_file_is_warned_of_and_its_folder_reports_the_move_late
     assert_mentions(folders.sync_new(), "note.json", "denials")
     assert folders.old.once().returncode == 0
     assert not folders.can_read("new/pay.txt")
+
+
+def test_a_move_to_a_damaged_folder_is_not_sent_as_a_deletion(
+    node: NodeProcess, tmp_path: Path
+) -> None:
+    folders = TwoFolders(node, tmp_path)
+    [ledger] = set(folders.old_ledger.parents[1].glob("*/ledger.sqlite3")) - {folders.old_ledger}
+    intact = ledger.read_bytes()
+    ledger.write_bytes(b"damaged" * 1000)
+    (folders.old.root / "menu.txt").rename(folders.new.root / "menu.txt")
+    done = folders.old.once()
+    assert done.returncode == Exit.MASS_DELETION
+    assert_mentions(done.stdout + done.stderr, "menu.txt", str(folders.new.root), "release")
+    assert folders.can_read("old/menu.txt")
+    ledger.write_bytes(intact)
+    assert folders.old.once().returncode == 0
+    assert folders.can_read("new/menu.txt")

@@ -5,6 +5,7 @@ summary for each side. The *side* of a deletion is where it would take place: a 
 deleted here is held on the remote side.
 
 `Journal.folder_hold` is a question about the whole folder. It is released with the local side.
+`Journal.held_behind_uploads` is released with the remote side (`stages.waiting_deletions`).
 Blocking.
 """
 
@@ -74,11 +75,12 @@ def held_paths(ledger: Ledger) -> dict[Side, HeldPaths]:
 
 def held_sides(ledger: Ledger) -> list[Side]:
     """Return the sides that have a hold, released or not."""
-    has_folder_hold = ledger.journal.folder_hold is not None
+    has_other_hold = {
+        Side.LOCAL: ledger.journal.folder_hold is not None,
+        Side.REMOTE: bool(ledger.journal.held_behind_uploads),
+    }
     return [
-        side
-        for side, held in held_paths(ledger).items()
-        if held.paths or (has_folder_hold and side is Side.LOCAL)
+        side for side, held in held_paths(ledger).items() if held.paths or has_other_hold[side]
     ]
 
 
@@ -121,6 +123,10 @@ def release_deletions(ledger: Ledger, side: Side) -> int:
         ledger.detect_external_writes()  # a client may be running
         journal, paths = ledger.journal, held_paths(ledger)[side].paths
         journal.held.update(dict.fromkeys(paths, Release.RELEASED))
+        if side is Side.REMOTE:
+            behind = journal.held_behind_uploads.all()
+            journal.held_behind_uploads.update(dict.fromkeys(behind, Release.RELEASED))
+            paths = paths.union(behind)
         count = len(paths)
         if side is Side.LOCAL and journal.folder_hold is not None:
             journal.folder_hold = Release.RELEASED

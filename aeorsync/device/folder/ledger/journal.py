@@ -11,7 +11,8 @@ records are left alone.
 
 A write takes effect immediately, or with the enclosing transaction. All records are read together
 and cached, because the folder's lock excludes other clients. Only ``aeorsync sync release``
-(`held`, `folder_hold`, `forged`, `has_new_releases`, `withheld`, `leftovers`, `needs_rescan`) and
+(`held`, `held_behind_uploads`, `folder_hold`,
+`forged`, `has_new_releases`, `withheld`, `leftovers`, `needs_rescan`) and
 a client that is identifying its cluster (`cluster`) write while another client runs. That client
 detects it with `LedgerFile.detect_external_writes`.
 
@@ -28,6 +29,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.device.folder.ledger.database import LedgerFile
+from aeorsync.device.folder.model.deletion_order import WaitingDeletions
 from aeorsync.device.folder.model.events import Side
 from aeorsync.device.folder.model.local import (
     UNKNOWN_FINGERPRINT,
@@ -506,6 +508,8 @@ class Journal:
     """How many changes of the server still had to be applied after the last pass."""
     holds = NamedRecord("holds", json_codec(list[Hold]))
     """A summary of `held` for each side."""
+    waiting_deletions = NamedRecord("deletions-behind", json_codec(list[WaitingDeletions]))
+    """The deletions that wait for new files, or for a sibling folder."""
     folder_hold = NamedRecord(_FOLDER_HOLD_NAME, _RELEASE_CODEC)
     """A question about the whole folder, such as whether the server is the right one."""
     has_new_releases = NamedRecord("released", FLAG_CODEC)
@@ -529,6 +533,8 @@ class Journal:
         """Paths whose synced versions are being replaced locally (`observe.interrupted`)."""
         self.held = PathRecords(texts, "held", _RELEASE_CODEC)
         """Deletions that need the user's release (`guard.holds`)."""
+        self.held_behind_uploads = PathRecords(texts, "held-behind", _RELEASE_CODEC)
+        """The `waiting_deletions` that the user was told of, and may release."""
         self.share_deletions = PathRecords(texts, "share-deletion", NUMBER_CODEC)
         """When unconfirmed deletions in shares were planned (`guard.share_deletions`)."""
 

@@ -163,7 +163,7 @@ class OnlineFiles:
         """Bring back the files whose deletion on the server is held; return their number."""
         with self._file.transaction():
             self._file.detect_external_writes()
-            held = self._journal.held.all()
+            held = self._journal.held_behind_uploads.all() | self._journal.held.all()
             paths = [
                 path for path in held if held[path] is Release.WAITING and self.is_unlinked(path)
             ]

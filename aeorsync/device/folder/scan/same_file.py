@@ -10,6 +10,8 @@
 Edits, deletions, links and shares follow only a certain move. Denials follow all three.
 """
 
+from collections.abc import Iterable
+from contextlib import suppress
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
@@ -157,6 +159,29 @@ def find_replacing_inodes(changes: LocalChanges) -> set[int]:
         and 0 < now.inode != change.synced.fingerprint.inode
         and abs(now.ctime_ns - now.mtime_ns) > REFILL_NS
     }
+
+
+def find_edited_in_place(changes: LocalChanges) -> list[str]:
+    """Return the changed files that still have their synced inodes. Never blocks."""
+    return [
+        path
+        for path, change in changes.items()
+        if change.synced
+        and change.synced.is_file
+        and change.fingerprint
+        and 0 < change.fingerprint.inode == change.synced.fingerprint.inode
+    ]
+
+
+def find_hard_linked(root: SafeRoot, paths: Iterable[str]) -> set[int]:
+    """Return the inode numbers of those files that have further names."""
+    inodes = set()
+    with root.open_directory() as top:
+        for path in paths:
+            with suppress(OSError):
+                if (found := files.stat(path, top.handle)).st_nlink > 1:
+                    inodes.add(local.inode(found))
+    return inodes
 
 
 def find_arrived_inodes(changes: LocalChanges, since_ns: int) -> set[int]:

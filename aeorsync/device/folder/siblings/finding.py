@@ -8,6 +8,7 @@ be syncing a sibling, so its ledger is only read, and its locks are never taken.
     is at its place                  `SyncedFolder`, which can be searched
     has left its place on the disk   `GoneFolder`
     has an unreadable ledger         `UnreadableFolder`, whichever disk it is on
+    cannot be opened at its place    the same, if it is on this disk
 
 A folder with a damaged status file is left out after a warning, since only that file has its login
 and its paths.
@@ -82,7 +83,9 @@ def _open_sibling(
     path = ledger.journal.moved_to or status.path
     try:
         root = stack.enter_context(SafeRoot(Path(status.local), pair.root.tag, root_id))
-    except RootGoneError:
+    except RootGoneError as error:
+        if isinstance(error.__cause__, OSError) and not _is_missing(error.__cause__):
+            raise
         may_be_source = root_id != pair.root.id and _uploads(status)
         return GoneFolder(path, ledger.journal.last_full_pass_ms) if may_be_source else None
     if root.settings.device != pair.root.settings.device or root.id == pair.root.id:
@@ -99,6 +102,10 @@ def _open_sibling(
         is_pull_only=not _uploads(status),
         last_pass_ms=status.last_pass,
     )
+
+
+def _is_missing(error: OSError) -> bool:
+    return isinstance(error, FileNotFoundError | NotADirectoryError)
 
 
 def _has_comparable_items(pair: SyncPair, other: Ledger) -> bool:

@@ -14,6 +14,7 @@ from aeorsync.device.folder.download.local_writer import LocalWriter
 from aeorsync.device.folder.download.pull import pull
 from aeorsync.device.folder.model.local import WHOLE_FOLDER
 from aeorsync.device.folder.model.steps import ConflictCopyEdit, Plan, paths_of
+from aeorsync.device.folder.model.waits import Step
 from aeorsync.device.folder.pair import SyncPair
 from aeorsync.device.folder.plan import deleted_directories
 from aeorsync.device.folder.top_directory import create_remote_top
@@ -75,7 +76,7 @@ def _postpone_copies_with_their_files(context: PassContext, plan: Plan) -> list[
     Sending the copy first would give the file a new version, which would survive its deletion. A
     retried upload does not delay its copies, because a file can keep changing for hours.
     """
-    remaining = context.remaining
+    remaining, order = context.remaining, context.deletion_order
     deferred = set(remaining.deferred)
     unsent = paths_of(plan.remote_deletes) - context.stats.synced_paths
     retried = remaining.retry_paths & unsent
@@ -85,6 +86,6 @@ def _postpone_copies_with_their_files(context: PassContext, plan: Plan) -> list[
             remaining.deferred.append(edit.change.path)
         elif edit.path in retried:
             remaining.retry_paths.add(edit.change.path)
-        else:
+        elif edit.kind is Step.COPY_EDIT or edit.path not in order.postponed:
             edits.append(edit)
     return edits

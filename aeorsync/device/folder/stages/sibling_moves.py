@@ -124,6 +124,9 @@ class SiblingMoves:
         opened = open_siblings(self._pair, stack)
         has_new_files = any(map(_is_new_file, self._changes.values()))
         findings = _Findings()
+        self._context.deletion_order.unreadable_siblings = {
+            one.local for one in opened if isinstance(one, UnreadableFolder)
+        }
         if has_new_files:
             findings.gone = [one for one in opened if isinstance(one, GoneFolder)]
             findings.unreadable = [one for one in opened if isinstance(one, UnreadableFolder)]
@@ -157,6 +160,8 @@ class SiblingMoves:
                     missing = sibling_reports.find_missing(sibling, folder, arrived, siblings)
                     findings.vanished += missing
             except AeorError, OSError:  # trouble with a sibling must not stop this folder
+                if departed and sibling.may_receive:
+                    self._context.deletion_order.unreadable_siblings.add(str(sibling.root.path))
                 if may_be_source:
                     _add_all_missing(sibling, findings)
 

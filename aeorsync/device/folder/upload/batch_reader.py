@@ -86,7 +86,9 @@ class BatchReader:
                 in_memory, key_files = await blocking.run(self._read_and_detect_keys, unread)
             self._modes |= in_memory.modes
             self._context.report_problems(key_files)
-            batch = batch.without(*(key_file.path for key_file in key_files))
+            excluded = [key_file.path for key_file in key_files]
+            batch = batch.without(*excluded)
+            self._context.deletion_order.settled.update(excluded)
             batch = without_failed(self._context, batch, in_memory.failed)
             batch = batch.with_contents(in_memory.contents)
         if (lender := self._context.lender) is not None:

@@ -61,9 +61,8 @@ async def _may_share_blocks(context: PassContext) -> bool:
 
 def _list_replaced_chunks(context: PassContext, upload: Upload) -> Iterator[ChunkRange]:
     """Yield the synced chunks in whose place the file now has other bytes. Blocking."""
-    synced, content = upload.synced, upload.content
-    if former_path := context.unsent_renames.get(upload.path):
-        synced = context.ledger.synced_state(former_path)
+    synced = context.deletion_order.former_states.get(upload.path, upload.synced)
+    content = upload.content
     if synced is None or content is None or content.hash == synced.content:
         return
     current = chunk_ranges(content.chunks)

@@ -16,7 +16,7 @@ The changes are distributed over commits in this order:
 
     1  blocking deletions        where a file replaces a directory, or a directory a file
     2  folders, files, symlinks  in path order, with the deletion of a moved file's old path
-    3  all other deletions       deepest first, unless their files have yet to arrive (`renames`)
+    3  all other deletions       deepest first, once the new files are sent (`DeletionOrder`)
 
 Each commit is atomic, so a moved file is always at exactly one of its paths. The deleted path
 gives the server the content of the new one without reading it. Changes that the user made together
@@ -71,7 +71,6 @@ from aeorsync.device.folder.upload.large_files import (
 )
 from aeorsync.device.folder.upload.origins import UploadOrigins, find_origins
 from aeorsync.device.folder.upload.rejections import is_definite_rejection
-from aeorsync.device.folder.upload.renames import find_edited_renames
 from aeorsync.errors import (
     AeorError,
     BadRequestError,
@@ -145,7 +144,6 @@ class _Push:
             for folder in path_and_ancestors(edit.path)
         }
         self._moves = plan.find_moves()
-        self._rename_targets: dict[str, str] = {}  # of edited files, by old path
         self._progress = ProgressCounter(
             Phase.PUSH, context.report, total, plan.upload_bytes(self._moves)
         )
@@ -195,6 +193,7 @@ class _Push:
             if self._denied:
                 await blocking.run(self._undo_local_deletions, self._denied)
             if self._large.unchanged:
+                self._context.deletion_order.settled.update(self._large.unchanged)
                 await blocking.run(self._context.record_scanned_as_synced, self._large.unchanged)
 
     def _split_into_batches(self) -> Iterator[CommitBatch]:
@@ -276,9 +275,6 @@ class _Push:
         context = self._context
         self._cursor = self._known_cursor()
         self._origins = find_origins(context, self._plan)
-        renames = find_edited_renames(context, self._plan, self._moves)
-        context.unsent_renames.update(renames)
-        self._rename_targets = {source: target for target, source in renames.items()}
         self._expectations.load(self._plan.uploads)
         if context.ledger.is_empty():
             # The first commit may create the top folder, which must not interrupt this pass.
@@ -324,7 +320,7 @@ class _Push:
         chunks, sent_ahead = prepared.chunks, prepared.sent_ahead
         batch = self._without_non_empty_folders(prepared.batch)
         batch, modes = await self._reader.with_modes(batch)
-        while (batch := self._without_needed_sources(batch)).count:
+        while (batch := self._without_waiting_deletions(batch)).count:
             rows = sent_changes(batch)
             paths = [row.path for row in rows]
             self._context.urgent_changes.own_paths.update(paths)
@@ -366,8 +362,7 @@ class _Push:
                 self._context.request_sizer.record_request(size, began)
                 self._context.stats.bytes_sent += size
                 self._update_cursor(reply)
-                for upload in batch.uploads if self._context.unsent_renames else ():
-                    self._context.unsent_renames.pop(upload.path, None)
+                self._context.deletion_order.settled.update(paths)
                 await self._wait_until_recorded()
                 self._expectations.update(reply)
                 if stated:
@@ -448,17 +443,15 @@ class _Push:
         self._report_unsent(left)
         return CommitBatch()
 
-    def _without_needed_sources(self, batch: CommitBatch) -> CommitBatch:
-        """Omit the deletion of renamed files that the server would then have at neither path."""
-        if not self._rename_targets:
+    def _without_waiting_deletions(self, batch: CommitBatch) -> CommitBatch:
+        """Omit the deletions of files that the server might then have at no path."""
+        if not batch.deletes:
             return batch
-        unsent = self._context.unsent_renames.keys() - paths_of(batch.uploads)
-        unsent -= self._large.unchanged.keys()
-        needed = [
-            path for path in paths_of(batch.deletes) if self._rename_targets.get(path) in unsent
-        ]
-        self._non_empty_folders |= ancestor_folders(needed)
-        return self._without_non_empty_folders(batch.without(*needed))
+        order = self._context.deletion_order
+        order.settled.update(self._large.unchanged)
+        waiting = order.postpone_among(paths_of(batch.deletes), paths_of(batch.uploads))
+        self._non_empty_folders |= ancestor_folders(waiting)
+        return self._without_non_empty_folders(batch.without(*waiting))
 
     def _without_non_empty_folders(self, batch: CommitBatch) -> CommitBatch:
         """Omit the deletion of directories whose contents the server did not delete.

@@ -26,6 +26,7 @@ import math
 from collections import deque
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import aclosing, suppress
+from itertools import chain
 from typing import Any, Final
 
 from aeorsync.core.hashing import parse_hash
@@ -40,6 +41,7 @@ from aeorsync.device.folder.model.remote import RemoteScope, Server
 from aeorsync.device.folder.model.steps import paths_of
 from aeorsync.device.folder.on_demand.state import MountBridge
 from aeorsync.device.folder.pair import AnnouncedFile, ScanScope, SyncPair
+from aeorsync.device.folder.saves.replaced_files import ReplacedFiles
 from aeorsync.device.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.device.folder.scan.scan import PRIVATE_EXCLUSION
 from aeorsync.device.folder.watch.events import IgnorePredicate
@@ -48,6 +50,7 @@ from aeorsync.device.folder.watch.watch import FolderWatcher, WatchTiming
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.backoff import backoff
+from aeorsync.runtime.concurrency.pace import Pace
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 from aeorsync.wire.sync import MAX_INLINE_BYTES, MAX_INLINE_FILES
 
@@ -84,6 +87,7 @@ SUBSCRIBED_EVENT_KINDS: Final = (
     "reset",
 )
 _RECONNECT_DELAY_S: Final = 5.0
+_REPLACED_POLL_S: Final = 1.0
 
 
 class PassTriggers:
@@ -135,6 +139,16 @@ class PassTriggers:
     def has_remote_changes(self) -> bool:
         """Whether the server has changes that no pass has read."""
         return self._has_remote_changes or self._event_root_hash not in {"", self._pass_root_hash}
+
+    async def wait_for_remote_change(self) -> None:
+        """Wait until the server reports a change."""
+        while not (self.has_remote_changes and self.urgent_changes.is_set):
+            self.wakeup.clear()
+            await self.wakeup.wait()
+
+    def queued_paths(self) -> Iterable[str]:
+        """Return the local paths that wait to be scanned, the latest changes first."""
+        return chain(self._recheck_times, reversed(self._paths), self._deferred)
 
     def add_local(self, paths: Iterable[str] | None) -> None:
         """Register changed local paths. None means that anything may have changed."""
@@ -412,6 +426,16 @@ async def listen_to_folder(
             if not paths:
                 continue
         triggers.add_local(paths if root.preserves_names else _to_ascii_ancestors(paths))
+
+
+async def listen_to_replaced_files(
+    replaced: ReplacedFiles, triggers: PassTriggers, pace: Pace
+) -> None:
+    """Request a pass whenever a program has written to a file that the sync has replaced."""
+    while replaced.is_needed:
+        await asyncio.sleep(pace.delay(_REPLACED_POLL_S))
+        if replaced and (paths := await blocking.run(replaced.find_due)):
+            triggers.add_local(paths)
 
 
 def _is_excluded(path: str, excluded: Mapping[str, str]) -> bool:

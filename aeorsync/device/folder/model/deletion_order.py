@@ -1,0 +1,50 @@
+"""The deletions of a pass that wait for new files. `stages.waiting_deletions` finds them."""
+
+from collections.abc import Set as AbstractSet
+
+import msgspec
+
+from aeorsync.device.folder.model.local import SyncedState
+
+
+class WaitingDeletions(msgspec.Struct, frozen=True, array_like=True):
+    """Deletions that are sent once the server has some new files.
+
+    Attributes:
+        is_move: Whether the one deleted file is known to be the new one.
+    """
+
+    paths: frozenset[str]
+    new_files: frozenset[str]
+    is_move: bool = False
+
+
+class DeletionOrder(msgspec.Struct):
+    """Decides which deletions may be in a commit.
+
+    Attributes:
+        exempt: The deletions that never wait.
+        unreadable_siblings: The synced folders that could not be searched for the deleted files.
+        former_states: The synced states of renamed and edited files, by their new paths.
+        settled: The paths that need no commit any more, because they were sent or are excluded.
+        postponed: The deletions that were kept out of a commit.
+    """
+
+    groups: list[WaitingDeletions] = []
+    exempt: set[str] = set()
+    unreadable_siblings: set[str] = set()
+    former_states: dict[str, SyncedState] = {}
+    settled: set[str] = set()
+    postponed: set[str] = set()
+
+    def postpone_among(self, deletions: AbstractSet[str], uploads: AbstractSet[str]) -> set[str]:
+        """Return the ``deletions`` that must not be in a commit with these ``uploads``."""
+        waiting = set[str]()
+        for group in self.groups:
+            unsent = (path for path in group.new_files if path not in self.settled)
+            may_be_elsewhere = bool(self.unreadable_siblings) and not group.is_move
+            if may_be_elsewhere or not all(path in uploads for path in unsent):
+                waiting |= group.paths & deletions
+        waiting -= self.exempt
+        self.postponed |= waiting
+        return waiting

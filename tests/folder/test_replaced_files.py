@@ -1,0 +1,82 @@
+"""On macOS, what a program writes to a replaced or deleted file becomes a conflict copy."""
+
+import asyncio
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from aeorsync.device.folder.saves import replaced_files
+from tests.folder.scenarios import Person, create_and_sync, sync, wait_for_content, watching_all
+from tests.support.restricted.layer import restricting
+from tests.support.restricted.systems import MACOS
+from tests.support.timing.loops import until
+
+
+@pytest.fixture(autouse=True)
+def b_is_a_mac(b: Person) -> Iterator[None]:
+    with restricting(MACOS, b.path):
+        yield
+
+
+def count_open_deleted_files(who: Person) -> int:
+    links = (os.path.realpath(link) for link in Path("/proc/self/fd").iterdir())
+    return sum(link.startswith(str(who.path)) and link.endswith("(deleted)") for link in links)
+
+
+async def test_a_watcher_uploads_continuing_writes_as_one_version(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(replaced_files, "MIN_RESCUE_INTERVAL_S", 0)
+    await asyncio.to_thread(create_and_sync, a, b, "log")
+    with (b.path / "log").open("ab", buffering=0) as log:
+        async with watching_all(a, b):
+            a.write("log", "theirs")
+            await wait_for_content(b, "log", "theirs")
+            for line, expected in ((b" 1", "log 1"), (b" 2", "log 1 2")):
+                log.write(line)
+                await until(lambda text=expected: has_only(a, "theirs", text))
+            await until(lambda: has_only(b, "theirs", "log 1 2"))
+    assert a.read("log") == b.read("log") == "theirs"
+    assert count_open_deleted_files(b) == 0
+
+
+def has_only(who: Person, *contents: str) -> bool:
+    try:
+        return who.all_contents == sorted(contents)
+    except FileNotFoundError:  # a pass is at work
+        return False
+
+
+async def test_a_write_to_a_deleted_file_is_rescued_when_the_client_stops(
+    a: Person, b: Person
+) -> None:
+    await asyncio.to_thread(create_and_sync, a, b, "logs/log")
+    (b.path / "logs/log").chmod(0o600)
+    await asyncio.to_thread(sync, b, a)
+    a.delete("logs")
+    await a.sync_async()
+    with (b.path / "logs/log").open("ab", buffering=0) as log:
+        async with b.opened() as folder:
+            await folder.run_once()
+            assert b.names == []
+            log.write(b" 1")
+    await asyncio.to_thread(sync, b, a)
+    assert a.texts == b.texts == {"logs/log": "logs/log 1"}
+    assert (a.path / "logs/log").stat().st_mode & 0o777 == 0o600
+
+
+async def test_few_files_stay_open_and_an_unwritten_one_leaves_no_copy(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(replaced_files, "MAX_FILES", 3)
+    await asyncio.to_thread(create_and_sync, a, b, *"abcdef")
+    (b.path.parent / "backup").hardlink_to(b.path / "f")
+    a.delete(*"abcdef")
+    await a.sync_async()
+    async with b.opened() as folder:
+        await folder.run_once()
+        assert 0 < count_open_deleted_files(b) <= 3
+        (b.path.parent / "backup").write_text("this file still has a name")
+    assert (b.names, count_open_deleted_files(b)) == ([], 0)
