@@ -542,6 +542,18 @@ def test_a_purged_file_is_withheld_whatever_its_date(a: Person, b: Person, purge
     assert (withheld(outcome), outcome.uploaded, notices(b)) == ([purged], 0, [])
 
 
+def test_the_conflict_copies_of_a_leftover_share_its_fate(a: Person, b: Person) -> None:
+    create_and_sync(a, b, "keep", "d/secret")
+    for who in (a, b):
+        who.write("d/secret", str(who))
+    sync(a, b)
+    b.sync(Options(include=("keep",)))
+    a.root_request("POST", "/system/purges", json={"path": f"{a.remote}/d"})
+    assert withheld(b.sync()) == withheld(b.sync()) == ["d"]
+    assert delete_leftovers(b).kept == []
+    assert (b.sync().problems, b.status().conflicts, b.names) == ((), (), ["keep"])
+
+
 def test_an_edit_of_a_purged_file_does_not_return_without_notice(a: Person, b: Person) -> None:
     create_and_sync(a, b, "keep", "secret")
     a.root_request("POST", "/system/purges", json={"path": f"{a.remote}/secret"})

@@ -3,9 +3,11 @@
 import re
 import time
 from collections.abc import Callable, Collection
+from dataclasses import replace
 from enum import Enum
 from typing import Final
 
+from aeorsync.core.dicts import without_keys
 from aeorsync.device.folder.watch.confirmations import POLL_INTERVAL_S
 from tests.support.restricted.programs import hold_open
 from tools.folders.trees import Seen, original_of
@@ -129,7 +131,8 @@ def _judge(
     laptop.set_asleep(is_asleep=False)
     _drop_deselected_deletions(laptop)
     outcome = run(world, laptop)
-    if outcome is SyncOutcome.INCOMPLETE and _decide_leftovers(world, laptop):
+    deleted_by_owner = _decide_leftovers(world, laptop, outcome)
+    if deleted_by_owner is not None:
         outcome = run(world, laptop)
     if await_merges(world):
         outcome = run(world, laptop)
@@ -159,7 +162,8 @@ def _judge(
     laptop.former |= versions_in(disk_before) | on_disk
     _require_no_return(world, laptop, server_before, touched)
     if not laptop.was_held:
-        guard.require_within_limit(world, laptop, disk_before, server_before)
+        guarded = replace(disk_before, tree=without_keys(disk_before.tree, deleted_by_owner or ()))
+        guard.require_within_limit(world, laptop, guarded, server_before)
     waiting = laptop.removed & (on_server if is_partial else frozen)
     # An edit that waits for a rename replaces the renamed version only once it is sent.
     unsent_paths = {path for content, path in new & on_disk if content not in hashes_of(on_server)}
@@ -182,10 +186,15 @@ def _judge(
     return outcome
 
 
-def _decide_leftovers(world: World, laptop: Laptop) -> bool:
-    """Answer as an owner who knows what others have deleted. Return whether the client asked."""
-    problems = laptop.status()["problems"]
+def _decide_leftovers(world: World, laptop: Laptop, outcome: SyncOutcome) -> set[str] | None:
+    """Answer as an owner who knows what others have deleted, if the client asks.
+
+    Returns the paths that the answer has deleted, or None if there was no question.
+    """
+    problems = laptop.status()["problems"] if outcome is SyncOutcome.INCOMPLETE else []
     tops = [one["path"].strip("/") for one in problems if _DELETE_WITHHELD in one["message"]]
+    if not tops:
+        return None
     wanted = laptop.unsent.union(*map(versions_in, world.trees.values()))
     disk = laptop.tree()
     for top in tops:
@@ -196,8 +205,8 @@ def _decide_leftovers(world: World, laptop: Laptop) -> bool:
         if versions & wanted:
             laptop.account.run("sync", "release", "--withheld", laptop.folder / top)
         laptop.chosen |= hashes_of(versions & wanted)
-    world.questions[WITHHELD] += bool(tops)
-    return bool(tops)
+    world.questions[WITHHELD] += 1
+    return disk.tree.keys() - laptop.tree().tree.keys()
 
 
 def _drop_deselected_deletions(laptop: Laptop) -> None:

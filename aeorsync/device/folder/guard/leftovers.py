@@ -45,7 +45,7 @@ from aeorsync.device.folder.local_checks.exclusions import remote_private_folder
 from aeorsync.device.folder.local_checks.state_reset import read_contents
 from aeorsync.device.folder.model import local, remote
 from aeorsync.device.folder.model.events import Noted, ProblemReason
-from aeorsync.device.folder.model.local import LocalChange, LocalChanges
+from aeorsync.device.folder.model.local import Fingerprint, LocalChange, LocalChanges
 from aeorsync.device.folder.model.options import Options
 from aeorsync.device.folder.model.remote import PendingChanges, is_folder
 from aeorsync.device.folder.plan import unsent, withheld
@@ -207,9 +207,22 @@ class LeftoverFinder:
             if (fingerprint := self._local_changes[path].fingerprint)
         }
         with ledger.transaction(durable=bool(leftovers)):
+            fingerprints |= self._drop_conflicts(leftovers)
             withheld_paths.add_leftovers(ledger, fingerprints)
             self._journal.fresh_start = None
         return leftovers
+
+    def _drop_conflicts(self, leftovers: AbstractSet[str]) -> dict[str, Fingerprint]:
+        """Forget the conflicts of leftovers, which the server no longer has. Return the copies."""
+        ledger, copies = self._context.ledger, {}
+        for path, copy in ledger.conflict_copies().items():
+            if copy.path in leftovers and not self._rows.get(copy.path):
+                ledger.drop_copy(path)
+                self._journal.conflicts.remove([copy.path])
+                self._local_changes.pop(path, None)
+                if fingerprint := self._context.root.fingerprint(path):
+                    copies[path] = fingerprint
+        return copies
 
     def _withhold_converted(self, deleted: dict[str, DeletedPath]) -> set[str]:
         """Withhold and return the rest of folders that became private. ``deleted`` loses it."""
