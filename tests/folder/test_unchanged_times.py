@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from aeorsync.device.folder.model.local import is_recent_timestamp
+from aeorsync.device.folder.pair import ScanScope
 from tests.folder.scenarios import Person, create_and_sync, create_conflict, sync
 from tests.support.disks.small_disk import tmpfs
 from tests.support.folders.synced_folders import RandomEditModel, SyncedFolder
@@ -148,3 +149,13 @@ def test_every_content_that_was_left_in_a_file_stays_on_a_disk(
     model.sync_until_stable()
     files = [path for who in (a, b) for path in who.path.rglob("*") if path.is_file()]
     assert model.written - model.gone <= {path.read_bytes() for path in files}, model.log
+
+
+def test_an_edit_is_uploaded_for_all_hard_links_of_a_reported_file(a: Person, b: Person) -> None:
+    a.create_files("one")
+    (a.path / "other").hardlink_to(a.path / "one")
+    a.sync()
+    a.write("one", "edited")
+    a.sync_scope(ScanScope("local", frozenset({"one"})))
+    b.sync()
+    assert b.texts == {"one": "edited", "other": "edited"}

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from aeorsync.node.api.dav import failed_uploads
+from aeorsync.node.api.dav import failed_uploads, unfinished_uploads
 from tests.api.api_requests import put
 from tests.support.api.dav import LOCK_BODY, Dav
 from tests.support.api.nodes import NodeClient
@@ -128,5 +128,6 @@ def test_a_successful_retry_can_be_deleted_at_once_unless_its_response_was_lost(
 
 def test_a_much_later_deletion_is_no_cleanup(dav: Dav, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(failed_uploads, "CLEANUP_WINDOW_S", 0)
+    monkeypatch.setattr(unfinished_uploads, "MAX_UPLOAD_MS", 0)
     fail_upload(dav)
     assert dav("DELETE", "/d/a", agent=RCLONE).status_code == 204

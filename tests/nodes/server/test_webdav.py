@@ -50,6 +50,28 @@ def test_unencoded_number_sign_in_a_name_never_deletes_its_parent_folder(
         assert client.get("/files/songs/%231.mp3").content == b"1"
 
 
+def test_rclones_cleanup_is_refused_after_a_restart_and_on_another_node(tmp_path: Path) -> None:
+    rclone = {"user-agent": "rclone/v1.73.3"}
+    damaged = rclone | {"oc-checksum": "MD5:00"}
+    with pair(tmp_path) as (a, b):
+        for path, headers in (("/here", damaged), ("/there", damaged), ("/updated", rclone)):
+            a.put(path, b"earlier")
+            with a.client() as client:
+                reply = client.put(f"/dav{path}", content=b"new", headers=headers)
+            assert reply.is_success is (headers is rclone)
+        a.restart()
+        a.put("/later")  # replicates after the records
+        await_idle(a, b)
+        for node, path, statuses in (
+            (a, "/here", [403, 204]),
+            (b, "/there", [403, 204]),
+            (b, "/updated", [204]),
+        ):
+            with node.client() as client:
+                replies = [client.delete(f"/dav{path}", headers=rclone) for _ in statuses]
+            assert [reply.status_code for reply in replies] == statuses
+
+
 def test_versions_read_by_a_key_are_remembered_across_restarts_and_nodes(tmp_path: Path) -> None:
     with pair(tmp_path) as (a, b):
         paths = ("/here", "/there", "/read-twice")

@@ -49,6 +49,7 @@ from aeorsync.node.api.dav.preconditions import (
 from aeorsync.node.api.dav.resources import parse_dav_path, reject_symlink_ancestor
 from aeorsync.node.api.dav.saves import ClientReads, SourceFile, commit_or_warn_once
 from aeorsync.node.api.dav.stale_saves import StaleSave
+from aeorsync.node.api.dav.unfinished_uploads import end_unfinished_upload, recording_upload
 from aeorsync.node.api.device_names import device_of
 from aeorsync.node.api.files import uploads
 from aeorsync.node.api.files.change_groups import prepare_if_large
@@ -68,7 +69,7 @@ from aeorsync.node.storage.changes.resolve import keep_both
 from aeorsync.node.storage.commit import replaced_versions
 from aeorsync.node.storage.commit.draft import Draft
 from aeorsync.node.storage.records.dav_reads import ReadRecord
-from aeorsync.node.storage.tree.views import View
+from aeorsync.runtime import blocking
 
 CONDITION_HEADERS: Final = (
     text_header("If-Match", "Only if the file still has this ETag."),
@@ -193,6 +194,11 @@ def check_conditional_headers(call: Call, path: TreePath, visible: VisibleVersio
 )
 async def put(call: Call, build: uploads.ContentBuilder | None = None) -> Response:
     """Store a file in an existing folder."""
+    async with recording_upload(call):
+        return await _store_file(call, build)
+
+
+async def _store_file(call: Call, build: uploads.ContentBuilder | None) -> Response:
     headers = request_headers(call)
     if b"content-length" not in headers and b"x-expected-entity-length" in headers:
         headers[b"content-length"] = headers[b"x-expected-entity-length"]
@@ -318,6 +324,8 @@ def _check_mkcol(call: Call) -> TreePath:
 async def delete(call: Call) -> Response:
     """Delete a file, a symlink, or a folder with all its contents."""
     path, content_path, names_etag = await run_path_lookups(call, partial(_check_delete, call))
+    if await end_unfinished_upload(call) or call.request.scope.get(IS_CLEANUP):
+        await blocking.run(_reject_upload_cleanup, call, path)
     access = call.caller.access
 
     def operation(draft: Draft) -> None:
@@ -360,18 +368,18 @@ def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
         gate = WritePreconditions(call, view)
         reject_symlink_ancestor(view, parse_dav_path(call.raw_path), call.caller.access)
         gate.require_writable(gate.path, Op.DELETE, is_deep=True)
-        if call.request.scope.get(IS_CLEANUP):
-            _reject_upload_cleanup(call, view, gate.path)
         names_etag = _is_etag_conditional(
             request_headers(call), gate.etags, view.visible_at(gate.path)
         )
         return gate.path, gate.content_path(), names_etag
 
 
-def _reject_upload_cleanup(call: Call, view: View, path: TreePath) -> NoReturn:
+def _reject_upload_cleanup(call: Call, path: TreePath) -> NoReturn:
     """Refuse a deletion that is meant for a partial file; see `api.dav.failed_uploads`."""
-    if not (view.exists(path) or find_conflict_copy(call.node, view, path, call.caller.access)):
-        raise not_found_error(path)
+    access = call.caller.access
+    with call.node.tree.view() as view:
+        if not (view.exists(path) or find_conflict_copy(call.node, view, path, access)):
+            raise not_found_error(path)
     raise DeniedError(
         f"an upload to {path} seems to have failed, but left no partial file; nothing was deleted."
         " To delete the complete file that is there, repeat the request"

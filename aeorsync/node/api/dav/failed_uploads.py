@@ -10,7 +10,8 @@ so the node remembers each upload of rclone, and refuses the next deletion if th
                          success; otherwise the response was lost
 
 An upload can be refused before it reaches its handler, for example while the node starts. This
-module therefore watches the raw requests, and identifies a client by its credentials.
+module therefore watches the raw requests, and identifies a client by its credentials. Other
+nodes and later processes rely on `unfinished_uploads`.
 """
 
 import math
