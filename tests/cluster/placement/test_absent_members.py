@@ -7,9 +7,11 @@ from aeorsync.core.times import DAY_MS, HOUR_MS
 from aeorsync.node.cluster.acknowledgements.voters import Voters
 from aeorsync.node.storage.changes.operations import copy, delete
 from aeorsync.node.storage.commit.replaced_versions import past_versions
+from aeorsync.node.storage.maintenance.scrub import scrub
 from aeorsync.node.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.node.storage.maintenance.verify import verify
 from aeorsync.node.storage.snapshots import snapshots
+from aeorsync.runtime.progress import ignore_progress
 from tests.support.cluster.placement import Story
 from tests.support.storage.maintenance import FakeDisk
 from tests.support.storage.repositories import put
@@ -152,6 +154,7 @@ async def test_files_on_their_way_after_a_lifted_limit_are_not_damage(
     if has_limit_elsewhere:
         node.repository.policies.update(parse("/other"), {"copies": 1}).result(0)
     node.repository.policies.remove(FOLDER).result(0)
+    assert not scrub(node.repository, ignore_progress, lambda: None).damaged_chunks
     found = verify(node.repository)
     assert (found.findings, found.elsewhere) == ([], 1)
     assert await node.keeper.rebalance()

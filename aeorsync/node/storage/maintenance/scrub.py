@@ -160,7 +160,7 @@ def _find_missing_chunks(
 def _list_required_chunks(repository: Repository, key: bytes, data: bytes) -> Iterator[bytes]:
     """Yield the chunks that this node must store for the files at a key."""
     names = _list_chunks(repository, data)
-    if repository.placement.is_limited_at(key):
+    if repository.placement.may_lack_content(key):
         # Other nodes store the remaining chunks.
         return filter(repository.lost_chunks.is_lost, names)
     return names
