@@ -29,6 +29,7 @@ from aeorsync.core.versions import (
     encode_entry,
 )
 from aeorsync.errors import BadRequestError, ConflictError
+from aeorsync.node.storage.commit.conflict_marks import ConflictMarks
 from aeorsync.node.storage.commit.long_paths import MAX_KEY_LENGTH, would_lose_content
 from aeorsync.node.storage.commit.path_state import (
     PathState,
@@ -47,7 +48,6 @@ from aeorsync.node.storage.store.base import Change, Commit
 from aeorsync.node.storage.tree.views import (
     NodeCache,
     View,
-    is_system_key,
     is_within,
     key_range_inside,
 )
@@ -531,7 +531,7 @@ class Draft:
 
     def detached_edits(self) -> DetachedEdits:
         """Return the edits of the operation that `begin_detached` started."""
-        marks = ConflictMarks(self)
+        marks = ConflictMarks(self.entry, self.has_inside)
         built = ((key, self._build_edit(key, entry, marks)) for key, entry in self._open.items())
         edits = {key: one for key, one in built if one is not None}
         return DetachedEdits(
@@ -584,7 +584,7 @@ class Draft:
         visible: dict[bytes, bytes | None] = {}
         tombstones: dict[bytes, bytes | None] = {}
         changes: list[Change] = []
-        marks = ConflictMarks(self)
+        marks = ConflictMarks(self.entry, self.has_inside)
         for key, entry in self._kept.items():
             edit = self._ready.get(key)
             if edit is None or edit.entry is not entry:
@@ -642,61 +642,3 @@ class Draft:
 
 def _path_too_long_error(key: bytes) -> BadRequestError:
     return BadRequestError(f"{from_key(key)[:100]}... would be longer than {MAX_PATH} bytes")
-
-
-class ConflictMarks:
-    """The conflict marks that one commit changes.
-
-    | entry at a path | in conflict when |
-    | --- | --- |
-    | a file or a symlink | it has other versions, or entries below it (two nodes created both) |
-    | a folder | it has other versions |
-    | none | never |
-    | a system record | it has other versions |
-
-    A peer may add entries below a file, and any client may delete them. Whenever a path is added
-    or deleted, any files among its ancestors are therefore checked too.
-    """
-
-    def __init__(self, draft: Draft) -> None:
-        # Whether each path is in conflict from now on, by its key.
-        self.found: dict[bytes, bool] = {}
-        self._draft = draft
-        self._above_new: set[bytes] = set()
-        self._above_gone: set[bytes] = set()
-
-    def check_path(
-        self, key: bytes, was: VisibleVersions | None, now: VisibleVersions, *, is_merged: bool
-    ) -> None:
-        """Check a path that the commit changes, and its ancestors where needed.
-
-        ``is_merged`` means that the change came from a peer, which may not have seen this node's
-        other entries.
-        """
-        had_losers = was is not None and bool(was.losers)
-        is_other = was is not None and was.winner.kind != now.winner.kind
-        if had_losers or now.losers or is_other or not now.is_live:
-            self.found[key] = self._is_in_conflict(key, now)
-        elif is_merged and self._is_in_conflict(key, now):
-            self.found[key] = True
-        if not now.is_live:
-            self._check_ancestors(key, self._above_gone)
-        elif is_merged:
-            self._check_ancestors(key, self._above_new)
-
-    def _check_ancestors(self, key: bytes, seen: set[bytes]) -> None:
-        """Check all files and symlinks above a path."""
-        above = key.rpartition(b"\0")[0]
-        while above and above not in seen:
-            seen.add(above)
-            visible = live_versions(self._draft.entry(above))
-            if visible is not None and not visible.winner.is_folder:
-                self.found[above] = self._is_in_conflict(above, visible)
-            above = above.rpartition(b"\0")[0]
-
-    def _is_in_conflict(self, key: bytes, visible: VisibleVersions) -> bool:
-        if not visible.is_live or visible.losers:
-            return visible.is_live
-        # A fork records a deletion as a live marker entry, which may have others inside.
-        may_hold_entries = visible.winner.is_folder or is_system_key(key)
-        return not may_hold_entries and self._draft.has_inside(key)
