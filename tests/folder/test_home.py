@@ -336,7 +336,9 @@ def test_a_recipient_without_a_ledger_does_not_return_what_the_owner_moved_out_o
     for number, path in enumerate(photos):
         move_on_server(ada, path, f"Trip/{number}")
     delete_ledger(bo)
-    assert bo.sync().uploaded == 0
+    result = bo.sync(Options(home=True, is_new_home=True))
+    assert result.uploaded == 0
+    assert_mentions(result.problems[0].message, "everyone in the share", "--delete-withheld")
     delete_leftovers(bo)
     assert synced_files(bo) == ["own/x"]
 

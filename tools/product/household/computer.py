@@ -21,13 +21,14 @@ class Computer:
     Attributes:
         is_away: Whether it skips its syncs, until its owner uses it again.
         may_ask: Whether an action since its last sync has deleted or exposed a file.
+        has_leftovers: Whether it has lost its records while it had files that are gone elsewhere.
     """
 
     def __init__(self, person: str, account: Account, *, has_documents: bool) -> None:
         self.person, self.account, self.name = person, account, account.home.name
         self.home = account.home / "aeorsync"
         self.documents = account.home / DOCUMENTS if has_documents else None
-        self.is_away = self.may_ask = False
+        self.is_away = self.may_ask = self.has_leftovers = False
         self.watcher: subprocess.Popen | None = None
         account.rely_on_login()
 

@@ -68,7 +68,7 @@ class House:
             self._judge(computer, computer.account.run("sync", "--all"))
         self._require_equal("the server", self._server_files(), self.model.files)
         self._require_equal(computer.name, computer.files(), computer.expected_files(self.model))
-        computer.is_away = computer.may_ask = False
+        computer.is_away = computer.may_ask = computer.has_leftovers = False
 
     def _judge(self, computer: Computer, done: subprocess.CompletedProcess) -> None:
         output = self._log_command(computer, done)
@@ -101,10 +101,13 @@ class House:
         raise InvariantError("convergence", "a watching client never catches up", detail)
 
     def _answer(self, computer: Computer, question: str) -> None:
-        """Count a question, which only a deletion or an exposure justifies, and agree."""
+        """Count a question, check that it is justified, and agree."""
         kind = WITHHELD if "withheld" in computer.peek_states() else HOLD
         self.questions[kind] += 1
-        if not computer.may_ask:
+        if computer.has_leftovers and kind == WITHHELD:
+            for status in computer.statuses():
+                computer.account.run("sync", "release", "--delete-withheld", status["local"])
+        elif not computer.may_ask:
             rule = f"a harmless action needs an answer ({kind})"
             raise InvariantError("no needless question", rule, f"{computer.name}: {question}")
         for status in computer.statuses():

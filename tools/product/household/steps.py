@@ -2,7 +2,7 @@
 
 A step names a computer, and albums by their names. It is skipped if its precondition does not
 hold. Only a step that deletes a file, gives it more readers, or takes it from its owner's sight,
-may lead to a question.
+may lead to a question. So may the loss of a computer's records, if it has files that are gone.
 """
 
 import os
@@ -123,14 +123,20 @@ def leave(_: House, computer: Computer) -> None:
     computer.is_away = computer.watcher is None
 
 
-def lose_state(_: House, computer: Computer) -> None:
+def _note_leftovers(house: House, computer: Computer) -> None:
+    computer.has_leftovers = bool(computer.files().keys() - computer.expected_files(house.model))
+
+
+def lose_state(house: House, computer: Computer) -> None:
     """Delete the state directory. The login and the list of folders remain."""
+    _note_leftovers(house, computer)
     with computer.stopped():
         computer.lose("state")
 
 
 def reinstall(house: House, computer: Computer) -> None:
     """Keep only the synced folders, sign in as a new device, and add them again."""
+    _note_leftovers(house, computer)
     with computer.stopped():
         computer.lose("state", "config")
         computer.account.key = house.sign_in(computer.person)

@@ -82,6 +82,12 @@ def add_leftovers(ledger: Ledger, fingerprints: Mapping[str, Fingerprint]) -> No
 
 
 def find_leftovers(ledger: Ledger) -> list[str]:
+    """Return the outermost paths that are withheld and may have been deleted."""
+    listed = ledger.journal.leftovers.all().keys() - find_suspects(ledger)
+    return sorted(path for path in listed if local.parent(path) not in listed)
+
+
+def find_plain_leftovers(ledger: Ledger) -> list[str]:
     """Return the paths that are withheld only because they may have been deleted."""
     journal = ledger.journal
     return [

@@ -261,7 +261,9 @@ class _RepositoryMerge:
     def _release_packed(self, names: Iterable[str]) -> None:
         """Stop withholding the files of branches that the server has only packed. Blocking."""
         ledger, paths = self._context.ledger, {self._prefix + name for name in names}
-        withheld_paths.remove(ledger, paths.intersection(withheld_paths.find_leftovers(ledger)))
+        withheld_paths.remove(
+            ledger, paths.intersection(withheld_paths.find_plain_leftovers(ledger))
+        )
 
     def _remote_file(self, name: str) -> RemoteState | None:
         state = remote.decode(self._rows.get(self._prefix + name))

@@ -27,10 +27,10 @@ class DeletedLeftovers(msgspec.Struct, frozen=True):
 
 
 def upload_leftovers(ledger: Ledger) -> None:
-    """Allow the upload of all leftovers, and of nothing else that is withheld."""
+    """Allow the upload of the leftovers that are withheld for no other cause."""
     with ledger.transaction():
         ledger.detect_external_writes()
-        withheld_paths.remove(ledger, withheld_paths.find_leftovers(ledger))
+        withheld_paths.remove(ledger, withheld_paths.find_plain_leftovers(ledger))
         ledger.journal.needs_rescan = True
 
 

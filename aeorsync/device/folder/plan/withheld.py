@@ -62,7 +62,7 @@ _FOUND_MESSAGE: Final = (
 
 _LEFTOVER_MESSAGE: Final = (
     "it may have been deleted, renamed or purged on the server, so it is neither uploaded nor"
-    " deleted. To upload it, run `{command}`. {deletion}"
+    " deleted. To {upload}, run `{command}`. {deletion}"
 )
 _DELETION_ADVICE: Final = (
     "To delete it, run `{command}`. Name a parent directory to decide for all such files in it"
@@ -286,17 +286,18 @@ def _describe_cause(context: PassContext, path: str) -> str:
     """Return why a path is withheld, and what the user can do."""
     journal, folder = context.ledger.journal, context.root.path
     command = local.printable(command_lines.release_withheld_command(folder, path))
-    if path in journal.found_in_shares:
-        return _FOUND_MESSAGE.format(command=command)
-    if path in journal.left_behind:
+    is_in_share = path in journal.found_in_shares
+    if path in journal.left_behind and not is_in_share:
         return _LEFT_BEHIND_MESSAGE.format(command=command)
     if path not in journal.leftovers:
-        return _MESSAGE.format(file=IGNORE_FILE_NAME, command=command)
-    if command_lines.find_mount(folder):
-        return _LEFTOVER_MESSAGE.format(command=command, deletion="Otherwise, delete it")
-    delete = command_lines.delete_withheld_command(folder, path)
-    deletion = _DELETION_ADVICE.format(command=local.printable(delete))
-    return _LEFTOVER_MESSAGE.format(command=command, deletion=deletion)
+        message = _FOUND_MESSAGE if is_in_share else _MESSAGE
+        return message.format(file=IGNORE_FILE_NAME, command=command)
+    upload = "give it to everyone in the share" if is_in_share else "upload it"
+    deletion = "Otherwise, delete it"
+    if not command_lines.find_mount(folder):
+        delete = command_lines.delete_withheld_command(folder, path)
+        deletion = _DELETION_ADVICE.format(command=local.printable(delete))
+    return _LEFTOVER_MESSAGE.format(upload=upload, command=command, deletion=deletion)
 
 
 def release_withheld(ledger: Ledger, path: str) -> list[str]:
