@@ -67,8 +67,6 @@ MIN_LIFETIME_MS: Final = 1_000
 """A version that lasted this long is retained even beyond `MAX_PER_MINUTE`."""
 MAX_PER_MINUTE: Final = 100
 """Retained versions per path and minute, beyond which short-lived versions are dropped."""
-MAX_KEY_LENGTH: Final = MAX_PATH - 128
-"""Maximum length in bytes of a key whose versions can be retained."""
 _AFTER_STAMPS: Final = b"1"
 """The names of replaced versions sort before this value until the year 2527."""
 _HEX: Final = b"([0-9a-f]{1,16})"
