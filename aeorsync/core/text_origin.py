@@ -166,7 +166,8 @@ def _compare(earlier: Text, later: Text, save: Text) -> Match:
     if 2 * removed.saved_share >= 1 and removed.saved_count >= added.saved_count:
         return Match.STALE
     if added.saved_lines == added.lines:
-        return Match.WHOLE
+        keeps_the_rest = later.line_counts <= save.line_counts or _is_similar(later, save)
+        return Match.WHOLE if added.lines or keeps_the_rest else Match.TIE
 
     saved_words = added.words.intersection(chain.from_iterable(added.saved_pairs))
     share = max(len(saved_words) / max(len(added.words), 1), added.saved_share)
@@ -179,9 +180,14 @@ def _compare(earlier: Text, later: Text, save: Text) -> Match:
 
     has_more_words = len(later.words) > len(earlier.words) + 1 and not removed.words
     is_insertion = len(later.lines) > len(earlier.lines) or has_more_words
-    keeps_the_rest = 2 * len(earlier.word_pairs & save.word_pairs) >= len(earlier.word_pairs)
-    is_empty = not any(earlier.lines)
-    return Match.STALE if is_insertion and (keeps_the_rest or is_empty) else Match.TIE
+    keeps_the_rest = not any(earlier.lines) or _is_similar(earlier, save)
+    return Match.STALE if is_insertion and keeps_the_rest else Match.TIE
+
+
+def _is_similar(one: Text, other: Text) -> bool:
+    """Whether two texts share half of the shorter one."""
+    shorter = min(len(one.word_pairs), len(other.word_pairs))
+    return 2 * len(one.word_pairs & other.word_pairs) >= max(shorter, 1)
 
 
 def _count_words(lines: Iterable[str]) -> int:

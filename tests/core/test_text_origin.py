@@ -85,6 +85,7 @@ TURNS = {
     "editing what they moved": (PROSE, MOVED, MOVED.replace("coat", "hat")),
     "wrapping lines": (PLAN, PLAN + VET, (PLAN + VET).replace("\n", " ")),
     "adding where they deleted": (LIST + "- [ ] buy milk\n", LIST, LIST + "- [ ] buy eggs\n"),
+    "emptying the file": (PLAN, PLAN + VET, ""),
     "replacing everything": ("one\n", "two\nlines\n", "three\n"),
     "no spaces": ("雨です。\n", "雨です。\n会議は三時から。\n", "雨です。\n会議は四時から。\n"),
 }
@@ -119,6 +120,7 @@ def test_a_code_page_matches_unicode():
 
 def test_only_a_save_with_all_added_lines_has_the_whole_edit():
     assert origin(PLAN, PLAN + VET, save=PLAN + VET.replace("Rex", "Tom")).match is Match.PART
+    assert origin(PLAN + VET, PLAN, save="an export\n").match is Match.TIE
     assert origin(PLAN, PLAN.replace("\n", "\r\n"), save=PLAN + VET).match is Match.TIE
 
 

@@ -13,10 +13,10 @@ from tests.support.folders.git import git
 ONE, TWO, OTHER = "one\n", "one\ntwo\n", "another branch\n"
 
 
-def write_earlier(who, text):
+def write_earlier(who, text, seconds=20.5):
     """Write the document with a time for which neither git nor the client reads it again."""
     who.write("doc", text)
-    os.utime(who.path / "doc", (time.time() - 20.5,) * 2)
+    os.utime(who.path / "doc", (time.time() - seconds,) * 2)
 
 
 async def versions_after(a, b, write):
@@ -42,6 +42,8 @@ def repository(a, b, request):
     a.write("doc", OTHER)
     git(a.path, "commit -qam other")
     git(a.path, "checkout -q main")
+    write_earlier(a, ONE, 60.5)
+    git(a.path, "add doc")
     if request.param == "packed":
         git(a.path, "repack -qad")
     sync(a, b)
@@ -76,7 +78,7 @@ async def test_a_stale_save_conflicts_even_if_it_is_committed_at_once(a, b, text
 
 @pytest.fixture
 def shared(a, b):
-    a.write("doc", TWO)
+    write_earlier(a, TWO, 60.5)
     sync(a, b)
 
 
@@ -99,18 +101,18 @@ async def test_a_stale_save_that_brings_a_removed_line_back_is_no_append(a, b, t
 
 
 @pytest.mark.usefixtures("shared")
-async def test_unpacking_a_file_that_is_older_than_the_open_version_causes_no_conflict(a, b):
+async def test_unpacking_a_file_that_is_older_than_the_download_keeps_both(a, b):
     def unpack():
         (a.path / "unpacked").write_text(OTHER)
         os.utime(a.path / "unpacked", (1e9, 1e9))
         a.move("unpacked", "doc")
 
     write_earlier(b, ONE)
-    assert await versions_after(a, b, unpack) == {OTHER}
+    assert await versions_after(a, b, unpack) == {ONE, OTHER}
 
 
 @pytest.mark.usefixtures("shared")
-async def test_an_editor_that_preserves_the_date_is_not_taken_for_an_archiver(a, b):
+async def test_an_editor_that_preserves_the_date_loses_no_edit(a, b):
     mtime_ns = (a.path / "doc").stat().st_mtime_ns
 
     def save():

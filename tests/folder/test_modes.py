@@ -73,6 +73,7 @@ def test_an_executable_that_is_recreated_during_upload_stays_executable(
 ) -> None:
     if not is_new:  # of the same size, so that the scan reads it, not the upload
         a.write("tool", "true\n")
+        os.utime(a.path / "tool", ns=(0, 0))
         a.sync()
 
     def unpack() -> None:

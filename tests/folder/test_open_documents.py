@@ -1,4 +1,4 @@
-"""A save is based on the version that the program had open, so no incoming edit is lost."""
+"""Reads show on which version a save is based, so no incoming edit is lost."""
 
 import os
 import time
@@ -19,7 +19,7 @@ from aeorsync.device.folder.model.events import (
     Uploaded,
 )
 from aeorsync.device.folder.plan import open_files
-from aeorsync.device.folder.saves import bases
+from aeorsync.device.folder.saves import bases, polling, reads
 from aeorsync.device.folder.saves.reads import MAX_WATCHED_FILES
 from aeorsync.device.folder.stages.collect import ChangeCollector
 from aeorsync.system import changes
@@ -29,12 +29,14 @@ from tests.folder.scenarios import (
     has_event,
     idle,
     paths_and_reasons,
+    record_calls,
     sync,
     watching_all,
 )
 from tests.support.timing.loops import until
 
-DRAFT, THEIRS, OURS = "draft\n", "Bob's afternoon\ndraft\n", "Ada's comma\ndraft\n"
+# These texts show nothing about their versions, like binary files. See `test_stale_texts`.
+DRAFT, THEIRS, OURS = "draft\n", "Bob's afternoon\n", "Ada's comma\n"
 
 
 def save_in_place(who, text):
@@ -131,7 +133,7 @@ async def test_a_person_who_reopens_the_download_gets_no_conflict(a, b, save):
         await receive(a, b, THEIRS)
         a.read("doc")
         async with uploading(a):
-            save(a, OURS)  # she deliberately removes Bob's line
+            save(a, OURS)
     assert await to_thread(versions, a, b) == {OURS}
 
 
@@ -152,7 +154,7 @@ async def test_a_merge_after_several_unread_downloads_keeps_all_their_edits(a, b
         await receive(a, b, "draft\nfirst\n")
         await receive(a, b, "draft\nfirst\nsecond\n")
         async with uploading(a):
-            save_by_rename(a, OURS)
+            save_by_rename(a, OURS + DRAFT)
     async with a.client() as client:
         await client.merge(f"{a.remote}/doc")
     assert await to_thread(versions, a, b) == {"Ada's comma\ndraft\nfirst\nsecond\n"}
@@ -267,18 +269,41 @@ async def test_a_stale_save_does_not_silently_undo_the_removal_of_the_last_line(
     assert await to_thread(versions, a, b) == {"one\n", "one\ntwo\nthree\n"}
 
 
-@pytest.mark.parametrize(("reopen_s", "expected"), [(600, {THEIRS, OURS}), (0, {OURS})])
-async def test_without_access_watches_only_a_save_that_is_too_early_conflicts(
-    a, b, monkeypatch, reopen_s, expected
-):
+@pytest.mark.parametrize(("reopens", "expected"), [(False, {THEIRS, OURS}), (True, {OURS})])
+async def test_without_access_watches_a_read_is_polled(a, b, monkeypatch, reopens, expected):
     monkeypatch.setattr(changes, "watch_access", lambda _: None)
-    monkeypatch.setattr(bases, "_MIN_REOPEN_NS", (reopen_s - 1) * 10**9)
+    monkeypatch.setattr(polling, "POLL_INTERVAL_S", 0.02)
+    polls = record_calls(monkeypatch, reads.DiskReads, "poll")
     async with watching_all(a):
         a.read("doc")
         await receive(a, b, THEIRS)
+        await until(lambda: polls)
+        if reopens:
+            a.read("doc")
+            await until(lambda: not a.folder._open_pair.save_bases.reads.needs_polling)
         async with uploading(a):
             save_by_rename(a, OURS)
     assert await to_thread(versions, a, b) == expected
+
+
+@pytest.mark.parametrize(("reopens", "expected"), [(False, {THEIRS, OURS}), (True, {OURS})])
+async def test_without_access_times_a_watch_notices_a_read(a, b, monkeypatch, reopens, expected):
+    monkeypatch.setattr(reads.DiskReads, "_records_reads", False)
+    async with watching_all(a):
+        await receive(a, b, THEIRS)
+        if reopens:
+            a.read("doc")
+        async with uploading(a):
+            save_by_rename(a, OURS)
+    assert await to_thread(versions, a, b) == expected
+
+
+async def test_a_save_while_the_client_is_stopped_needs_an_observed_read(a, b):
+    async with watching_all(a):
+        a.read("doc")
+        await receive(a, b, THEIRS)
+    save_by_rename(a, OURS)
+    assert await to_thread(versions, a, b) == {THEIRS, OURS}
 
 
 @pytest.mark.parametrize(("reopens", "expected"), [(False, {THEIRS, OURS}), (True, {OURS})])

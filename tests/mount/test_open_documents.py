@@ -10,7 +10,8 @@ from tests.mount.places import place_on
 from tests.support.nodes.idle import await_idle
 from tests.support.nodes.processes import NodeProcess
 
-DRAFT, THEIRS, OURS = b"draft\n", b"Bob's afternoon\ndraft\n", b"Ada's comma\ndraft\n"
+# The save shows nothing about its version, like a binary file.
+DRAFT, THEIRS, OURS = b"first\n", b"Bob's afternoon\n", b"Ada's comma\ndraft\n"
 
 
 @pytest.fixture(scope="module", params=[False, True], ids=["plain", "private"])
@@ -79,6 +80,26 @@ def test_a_save_conflicts_with_a_remote_edit_unless_it_was_read(
     assert versions_after_save(place, name) == expected
 
 
+@pytest.mark.parametrize("is_renamed", [False, True])
+@pytest.mark.parametrize(
+    ("held", "theirs", "is_stale"),
+    [(b"draft\n", b"draft\nCall the vet\n", True), (b"notes\n", b"notes\ndraft\n", False)],
+)
+def test_the_text_shows_the_version_of_a_save_after_a_search(
+    place, held, theirs, is_stale, is_renamed
+):
+    directory = f"search-{is_stale}-{is_renamed}"
+    receive(place, f"{directory}/doc", held)
+    (place.mount.path / directory / "doc").read_bytes()
+    if is_renamed:
+        (place.mount.path / directory).rename(place.mount.path / f"{directory}-2")
+        directory += "-2"
+        await_idle(place.mount)
+    receive(place, f"{directory}/doc", theirs)
+    (place.mount.path / directory / "doc").read_bytes()
+    assert versions_after_save(place, f"{directory}/doc") == {OURS, theirs if is_stale else OURS}
+
+
 def run_job(place, script):
     """Run a script as a shell runs a command: in a process group of its own."""
     command = ["sh", "-ec", script, "sh", OURS.decode()]
@@ -107,7 +128,7 @@ def test_a_new_program_overwrites_a_download_unless_a_reader_is_still_running(
 def test_appending_after_someone_removed_lines_causes_no_conflict(place):
     receive(place, "list", OURS + b"more\n")
     (place.mount.path / "list").read_bytes()
-    receive(place, "list", OURS.removesuffix(DRAFT))
+    receive(place, "list", OURS.removesuffix(b"draft\n"))
     with (place.mount.path / "list").open("ab") as file:
-        file.write(DRAFT)
+        file.write(b"draft\n")
     assert stored_versions(place, "list") == {OURS}

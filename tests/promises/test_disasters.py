@@ -197,9 +197,9 @@ def test_the_command_in_the_timeline_undoes_an_old_backup_copied_over_the_folder
     with world.bob.watching():
         for path in world.backup.rglob("*.txt"):  # as a file manager does
             shutil.copy2(path, ada.folder / path.relative_to(world.backup))
-        ada.sync()
+        ada.run("sync", str(ada.folder), ada.url, code=30)  # the newer edits are kept as conflicts
         await_idle(world.bob)
-        assert world.bob.files() == ada.files()
+        assert sorted(world.bob.files().values()) == sorted(ada.files().values())
         timeline = ada.run("history", ".")
         assert "replaced by older ones" in timeline
         ada.run(*printed(timeline, "restore"))
@@ -207,7 +207,8 @@ def test_the_command_in_the_timeline_undoes_an_old_backup_copied_over_the_folder
 
         # This also copies the folder's own attributes, by which a sync recognizes the backup.
         shutil.copytree(world.backup, ada.folder, dirs_exist_ok=True)
-        assert "older than its records" in ada.sync()
+        assert "older than its records" in ada.run("sync", str(ada.folder), ada.url, code=31)
+        ada.run("sync", "release", "--delete-withheld", str(ada.folder))
         world.check(good)
 
 

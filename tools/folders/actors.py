@@ -43,6 +43,8 @@ class Editor:
         model: Model,
         source: random.Random,
         knows: Callable[[str, str], bool] = lambda _path, _content: True,
+        *,
+        may_backdate: bool = True,
     ) -> None:
         """Sit down.
 
@@ -54,7 +56,10 @@ class Editor:
             knows: Whether the client has written down a path and its content. One that is killed
                 between placing a file and writing that down places it once more, so what was
                 taken away in between may be there again.
+            may_backdate: Whether new dates lie in the past, instead of the future. An unsent edit
+                with such a date looks like an unpacked backup, and becomes a conflict.
         """
+        self._date_offset_ns = 0 if may_backdate else 10**18
         self._knows = knows
         self._root = root
         self._top = top
@@ -116,7 +121,7 @@ class Editor:
         if (path := self._some_file()) is not None:
             leaf = leaf_at(self._root / path)
             self._mark(path)
-            nanoseconds = self._random.randrange(10**18, 17 * 10**17)
+            nanoseconds = self._random.randrange(10**18, 17 * 10**17) + self._date_offset_ns
             os.utime(self._root / path, ns=(nanoseconds, nanoseconds), follow_symlinks=False)
             self._note(f"touch {path} {leaf}")
 

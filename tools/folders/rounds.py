@@ -160,7 +160,9 @@ class World:
 
     def _editor(self, client: FolderProcess, top: str) -> Editor:
         source = random.Random(self._random.getrandbits(64))
-        return Editor(client.root, top, self.model, source, client.knows)
+        return Editor(
+            client.root, top, self.model, source, client.knows, may_backdate=top == SHARED
+        )
 
     def _prepare_programs(self) -> None:
         self._branches: list[str] = []

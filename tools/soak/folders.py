@@ -64,7 +64,9 @@ class Folders:
 
     def _editor(self, client: FolderProcess, top: str) -> Editor:
         source = random.Random(self._random.getrandbits(64))
-        return Editor(client.root, top, self.model, source, client.knows)
+        return Editor(
+            client.root, top, self.model, source, client.knows, may_backdate=top == SHARED
+        )
 
     def start_missing(self) -> None:
         """Start the clients that do not run, unless all is over."""

@@ -55,6 +55,7 @@ from aeorsync.device.folder.model.remote import RemoteScope, Server
 from aeorsync.device.folder.moves import synced_path
 from aeorsync.device.folder.pair import ScanScope, SyncPair
 from aeorsync.device.folder.saves.bases import SaveBases
+from aeorsync.device.folder.saves.polling import poll_reads
 from aeorsync.device.folder.saves.replaced_files import ReplacedFiles
 from aeorsync.device.folder.stages.shares import convert_to_home
 from aeorsync.device.folder.status import Status, read_status
@@ -152,6 +153,7 @@ class FolderSync:
         """The end of the last full pass while it is not stored, so that an idle disk can sleep."""
         self._resources = ExitStack()
         self._is_lending_due = asyncio.Event()
+        self._has_pass_ended = asyncio.Event()
         self._may_be_ejected = self._is_in_pass = False
         self.folder_lock: FolderLock | None = None
         """The caller's lock, which is suspended while an external disk is idle."""
@@ -253,6 +255,7 @@ class FolderSync:
                 listen_to_replaced_files(pair.replaced_files, triggers, watch.pace),
                 poll_confirmations(pair, triggers, watch.pace),
                 self._lend_in_background(),
+                poll_reads(pair.save_bases.reads, self._has_pass_ended),
                 self._sync_continuously(triggers, meter, retry or Retry(report)),
             )
 
@@ -416,6 +419,7 @@ class FolderSync:
             self._watcher.record_full_pass(cost.seconds, is_large=is_much)
         outcome = await self._finish_run(run, report)
         self._is_lending_due.set()
+        self._has_pass_ended.set()
         triggers.schedule_retries(scan_scope, outcome.problems, loop_time())
         is_repeated = scan_scope.paths is None and remaining.needs_full_pass
         if is_repeated and outcome.failures and not run.stats.has_synced:

@@ -59,6 +59,7 @@ from aeorsync.device.folder.model.waits import LARGE_SHARE, OUTSIDE_LINK, Until,
 from aeorsync.device.folder.pair import ScanScope, SyncPair
 from aeorsync.device.folder.plan import deleted_directories, shared_folders
 from aeorsync.device.folder.plan.ignore_files_first import has_deleted_rules
+from aeorsync.device.folder.saves import stale_saves
 from aeorsync.device.folder.scan import same_file
 from aeorsync.device.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.device.folder.stages import planning, waiting_deletions
@@ -224,6 +225,8 @@ class SyncPass:
         if planned is None:
             return True
         plan = planned.plan
+        if planned.doubtful_saves:
+            await stale_saves.correct_bases(pair, plan, planned.doubtful_saves)
         is_partial = plan.needs_full_pass
         if scan_scope.paths is None and not is_partial:
             pair.backlog.forget_dropped()

@@ -137,6 +137,10 @@ class BlockCache:
             found += (one for one in wanted if flags[one - base : one - base + 1] != _PRESENT)
         return found
 
+    def has_start(self, content: bytes) -> bool:
+        """Return whether a block near the start of a file is cached. Thread-safe."""
+        return _segment_name(content, 0) in self._segments
+
     def is_complete(self, content: bytes, size: int) -> bool:
         """Return whether all blocks of a file are cached."""
         count = block_count(size)

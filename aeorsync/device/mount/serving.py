@@ -65,6 +65,7 @@ async def assemble(
         stack.callback(file_system.close)
         on_demand.paths_open_for_writing = nodes.paths_open_for_writing
         on_demand.reads.open_paths = nodes.open_paths
+        on_demand.reads.is_cached = cache.has_start
         on_demand.paths_being_saved = saves.paths
         on_demand.make_room = space.make_room_for_pinned
         stack.callback(setattr, on_demand, "make_room", None)

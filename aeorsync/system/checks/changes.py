@@ -51,6 +51,7 @@ def check_access_watch_reports_the_first_access(folder: Path) -> None:
                 files.remove(path)
                 is_right = watch.was_written_first() != is_read_first
                 require(is_right, "the order of a read and a write was reported wrongly")
+                require(watch.count_reads() == is_read_first, "a read was counted wrongly")
                 require(watch.stat().st_size == size, "the deleted file's size is wrong")
 
 

@@ -84,6 +84,9 @@ class AccessWatch(Protocol):
     def was_written_first(self) -> bool:
         """Whether the first access since this last returned False was a write. Thread-safe."""
 
+    def count_reads(self) -> int:
+        """Return how often `was_written_first` has found a read. It needs no access times."""
+
     def close(self) -> None:
         """Free the watch's resources, and the space of a deleted file."""
 

@@ -29,6 +29,7 @@ class InotifyAccessWatch:
     """An `AccessWatch` that uses inotify."""
 
     def __init__(self, descriptor: int) -> None:
+        self._reads = 0
         self._descriptor = os.open(f"/proc/self/fd/{descriptor}", os.O_PATH | os.O_CLOEXEC)
         try:
             with _lock:
@@ -49,10 +50,14 @@ class InotifyAccessWatch:
                             _first_events[number] = mask
             event = _first_events.get(self._number)
             if event is not None and not event & Mask.MODIFY:
+                self._reads += 1
                 del _first_events[self._number]
                 with suppress(OSError):  # at the limit of watches, only the access time is left
                     self._start()
             return event is not None and bool(event & Mask.MODIFY)
+
+    def count_reads(self) -> int:
+        return self._reads
 
     def close(self) -> None:
         with _lock:

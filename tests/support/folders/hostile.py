@@ -225,6 +225,10 @@ class HostileServer:
     async def resolve(self, path: str, pick: str, if_match: str | None = None) -> None:
         """Do nothing."""
 
+    async def read(self, path: str, *, version: str) -> bytes:
+        """Return content that no version has."""
+        return f"{path} {version}".encode()
+
     async def merge_by_policy(self, paths: Sequence[str]) -> None:
         """Do nothing."""
 

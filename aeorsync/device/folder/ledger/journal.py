@@ -344,32 +344,58 @@ class Hold(msgspec.Struct, frozen=True, kw_only=True):
     is_uncertain: bool = False
 
 
-class OpenVersion(msgspec.Struct, frozen=True):
+class PastVersion(msgspec.Struct, frozen=True, array_like=True):
+    """A version that the server's history may have, by the path and ID that it had when synced."""
+
+    path: str
+    id: str
+    content: bytes
+    size: int
+
+
+class OpenVersion(msgspec.Struct, frozen=True, omit_defaults=True):
     """A version that a program may have open, although a download replaced it (`saves.bases`).
 
     Attributes:
         base: Its ETag.
         used_ns: When a program last used it.
-        downloaded: The content hash of the download.
-        unread_until_ns: If reads are not observed, the time before which nobody has reopened it.
+        downloaded: The content hash of the download. Empty if the record lasts until the next
+            save, whatever the path has by then.
+        is_used: Whether a program is likely to have it. Otherwise only a text can show that.
+        is_observed: Whether a watching client could have noticed a read of the download.
+        is_read: Whether a program has read the download.
         is_overwritten: Whether a save has replaced the download, which nobody had read.
         loaded_before_ns: The latest time at which a program can have loaded it.
-        last_lines: The length and CRC-32 of each of its last lines.
         replaced_ns: When the download was installed.
+        older: The versions before it that a program may have open too, oldest first.
+        appended_to: The download, if a program has appended to it since.
     """
 
     base: str
     content: bytes
     size: int
     used_ns: int
+    path: str = ""
+    version: str = ""
     downloaded: bytes = b""
-    unread_until_ns: int = 0
+    is_used: bool = True
+    is_observed: bool = False
+    is_read: bool = False
     is_overwritten: bool = False
     loaded_before_ns: int | None = None
-    last_lines: tuple[tuple[int, int], ...] = ()
-    mtime_ns: int = 0
-    ctime_ns: int = 0
     replaced_ns: int = 0
+    older: tuple[PastVersion, ...] = ()
+    appended_to: PastVersion | None = None
+
+    @property
+    def versions(self) -> tuple[PastVersion, ...]:
+        """All versions that a program may have open, oldest first."""
+        return (*self.older, PastVersion(self.path, self.version, self.content, self.size))
+
+    @property
+    def awaits_read(self) -> bool:
+        """Whether a save needs a read of the download, unless its text shows enough."""
+        return self.is_used and not self.is_read
 
 
 class VacatedPath(msgspec.Struct, frozen=True):

@@ -153,6 +153,9 @@ class Server(Protocol):
         With ``checked``, the server first replaces damaged chunks from other nodes.
         """
 
+    async def read(self, path: str, *, version: str) -> bytes:
+        """Return the content of a current or past version of a small file."""
+
     async def resolve(self, path: str, pick: str, if_match: str | None = None) -> object:
         """Resolve a conflict in favor of version ``pick``, if the path still has this ETag."""
 

@@ -165,6 +165,8 @@ def find_unrecorded_downloads(context: PassContext) -> dict[str, SyncedState]:
         content, state = contents.get(path), states[path]
         if fingerprint.kind is Kind.SYMLINK or (content and content.hash == state.content):
             found[path] = context.mark_if_racy(state.to_synced_state(fingerprint, content))
+    if found and context.save_bases is not None:
+        context.save_bases.record_recovered(found)
     return found
 
 

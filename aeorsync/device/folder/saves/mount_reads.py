@@ -53,13 +53,18 @@ class MountReads:
 
     Attributes:
         open_paths: Returns the files that programs have open. Thread-safe.
+        is_cached: Returns whether the content with a hash is in the cache. Thread-safe.
     """
 
+    needs_polling = False
+
     def __init__(self) -> None:
+        self.is_cached: Callable[[bytes], bool] = lambda _: False
         self.open_paths: Callable[[], Container[str]] = frozenset
         self._lock = threading.Lock()
         self._last_reads = BoundedDict[str, _LastRead](_MAX_USED_PATHS)
         self._read_versions: dict[str, set[FileVersion]] = {}  # of the observed paths
+        self._appended_versions: dict[str, set[FileVersion]] = {}  # likewise
         # The observed paths of which a reader was still running at the download.
         self._paths_with_readers = set[str]()
         self._writers = BoundedDict[int, _Writer](_MAX_USED_PATHS)  # by inode
@@ -92,15 +97,18 @@ class MountReads:
         """Record that a program appends to a version, which bases its save on that one."""
         with self._lock:
             if path in self._read_versions:
-                self._read_versions[path].add(version)
+                self._appended_versions.setdefault(path, set()).add(version)
 
     def is_watched(self, path: str) -> bool:
         """Whether a read of this path decides what its next save is based on."""
         return path in self._read_versions
 
-    def last_use_ns(self, path: str, synced: SyncedState, now_ns: int) -> int:  # noqa: ARG002
+    def last_use_ns(self, path: str, synced: SyncedState, now_ns: int) -> int:
         # An online-only file has no ctime, and a local one may have been saved here.
-        return max(self.last_read_ns(path, synced), synced.fingerprint.ctime_ns)
+        if used_ns := max(self.last_read_ns(path, synced), synced.fingerprint.ctime_ns):
+            return used_ns
+        # It was read under another path, or before the mount was started.
+        return now_ns if self.is_cached(synced.content) else 0
 
     def last_read_ns(self, path: str, synced: SyncedState) -> int:  # noqa: ARG002
         last_read = self._last_reads.get(path)
@@ -118,13 +126,13 @@ class MountReads:
         return True
 
     def was_read(self, path: str, synced: SyncedState) -> bool | None:
-        size = synced.fingerprint.size
         with self._lock:
-            if (versions := self._read_versions.get(path)) is None:
-                return None
-            online_version = synced.mtime_ns, size
-            local_version = synced.fingerprint.mtime_ns, size
-            return online_version in versions or local_version in versions
+            versions = self._read_versions.get(path)
+            return None if versions is None else not versions.isdisjoint(_versions_of(synced))
+
+    def was_appended_to(self, path: str, synced: SyncedState) -> bool:
+        with self._lock:
+            return not self._appended_versions.get(path, set()).isdisjoint(_versions_of(synced))
 
     def is_written_afresh(self, path: str, inode: int, since_ns: int) -> bool:
         writer = self._writers.get(inode)
@@ -135,13 +143,23 @@ class MountReads:
         # A new program may still write for an older one that has read the file.
         return writer.started_ns > since_ns and path not in self._paths_with_readers
 
-    def retain(self, downloads: Mapping[str, int]) -> None:
+    def retain(self, downloads: Mapping[str, SyncedState]) -> None:
         with self._lock:
             for path in self._read_versions.keys() - downloads.keys():
                 del self._read_versions[path]
+                self._appended_versions.pop(path, None)
                 self._paths_with_readers.discard(path)
+
+    def poll(self) -> None:
+        pass
 
     def _running_readers(self, path: str) -> frozenset[int]:
         if (last_read := self._last_reads.get(path)) is None:
             return frozenset()
         return frozenset(job for job in last_read.jobs if not fuse.has_job_ended(job))
+
+
+def _versions_of(synced: SyncedState) -> tuple[FileVersion, FileVersion]:
+    """Return a synced version as it is seen while it is online-only, and once it is local."""
+    size = synced.fingerprint.size
+    return (synced.mtime_ns, size), (synced.fingerprint.mtime_ns, size)

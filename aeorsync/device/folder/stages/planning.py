@@ -39,6 +39,7 @@ from aeorsync.device.folder.plan import (
     withheld,
 )
 from aeorsync.device.folder.plan.planner import UNCHANGED, Planner
+from aeorsync.device.folder.saves.stale_saves import find_doubtful_saves
 from aeorsync.device.folder.scan.ignore import PathFilter
 from aeorsync.device.folder.stages.collect import Changes
 from aeorsync.device.folder.stages.verify import VerifiedChanges
@@ -51,10 +52,12 @@ class PlanResult(msgspec.Struct, frozen=True):
 
     Attributes:
         skipped: Paths whose remote changes are ignored or blocked by a placeholder.
+        doubtful_saves: Paths whose uploads may need another base (`saves.stale_saves`).
     """
 
     plan: Plan
     skipped: set[str]
+    doubtful_saves: frozenset[str]
 
 
 class PlanBuilder:
@@ -137,7 +140,9 @@ class PlanBuilder:
             if plan.downloads:
                 plan.postpone(self._find_open_files(plan))
             plan.postpone(ignore_files_first.wait_for_ignore_files(plan, self._ledger))
-        return PlanResult(plan, skipped)
+        if plan.local_deletes:
+            pair.save_bases.record_deletions(plan.local_deletes)
+        return PlanResult(plan, skipped, find_doubtful_saves(self._ledger, plan.uploads))
 
     def _add_remote_changes(
         self,
@@ -241,11 +246,10 @@ class PlanBuilder:
         return recognised
 
     def _restrict_plan(self, plan: Plan) -> None:
-        """Correct the bases of uploads, and remove the steps that cannot succeed."""
+        """Remove the steps that cannot succeed."""
         pair, context = self._pair, self._context
         if self._options.restore is not None:
             restoring.restrict_plan(context, self._options.restore, plan)
-        plan.uploads = pair.save_bases.correct_uploads(plan.uploads)
         if plan.downloads:
             plan.postpone(unstorable.find_unstorable(pair.root, self._ledger, plan))
             if pair.scope.is_home:
