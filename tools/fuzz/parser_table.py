@@ -29,6 +29,7 @@ from aeorsync.core import (
     policies,
     schedule,
     text_merge,
+    text_origin,
     versions,
 )
 from aeorsync.core import etags as seals
@@ -565,6 +566,16 @@ def given(parse: Callable[[RawValue], Any]) -> Callable[[bytes], Any]:
 def words(data: bytes) -> list[str]:
     """Several texts: the lines of the input."""
     return text(data).split("\n")
+
+
+def compared(data: bytes) -> object:
+    """A saved file, compared with its two halves as the earlier and the later version."""
+    middle = len(data) // 2
+    save, *halves = map(text_origin.parse_text, (data, data[:middle], data[middle:]))
+    texts = [half for half in halves if half is not None]
+    if save is not None and len(texts) == len(halves):
+        text_origin.find_origin(save, texts)
+    return None
 
 
 def ignored(data: bytes) -> object:
@@ -1286,6 +1297,12 @@ PARSERS: Final[tuple[Parser, ...]] = (
         lambda data: parse_filters(words(data)),
         GLOBS,
         ("cluster.peers.records:parse_filters",),
+    ),
+    Parser(
+        "saved text",
+        compared,
+        lines("a b\nc\na b\nd 1.5\n", "- [ ] K\u00e4se\r\n- [x] K\u00e4se\r\n"),
+        ("core.text_origin:parse_text",),
     ),
     Parser(
         "ignore file",
