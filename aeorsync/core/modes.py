@@ -45,6 +45,12 @@ def add_read_bits(mode: int, opened: int) -> int:
     return mode | opened | (opened >> 2 if mode & stat.S_IXUSR else 0)
 
 
+def carry_over_change(before: int, after: int, other: int) -> int:
+    """Return the closed bits ``other``, with the change from ``before`` to ``after`` applied."""
+    changed = before ^ after
+    return (other & ~changed) | (after & changed)
+
+
 def has_mode_mark(stored_type: str) -> bool:
     """Whether the stored media type of a version includes a mode."""
     _, mark, mode = stored_type.rpartition(_MARK)

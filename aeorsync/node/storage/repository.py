@@ -15,6 +15,7 @@ from aeorsync.core.thinning import KEEP_VERSIONS_S, MAX_KEEP_S
 from aeorsync.core.tree.diff import diff
 from aeorsync.core.versions import Content, Entry, references
 from aeorsync.errors import CorruptError
+from aeorsync.node.storage.changes.crossed_modes import apply_crossed_modes
 from aeorsync.node.storage.commit.draft import Draft
 from aeorsync.node.storage.commit.resolved_conflicts import is_history_key
 from aeorsync.node.storage.commit.tree_retention import TreeRetention
@@ -69,6 +70,7 @@ class Repository(PlainRepository):
         """
         self._keep_versions_s = keep_versions_s
         super().__init__(store, wall, lambda: self.placement, self.version_retention_s)
+        self.add_closing_step(apply_crossed_modes)
         try:
             self.trees = TreeNodeStore(store, self._cache)
             # The clock that decides whether something is old enough to be removed.

@@ -2,10 +2,10 @@
 
 Permissions never cause a conflict or bring back a deleted file. `core.reconcile` therefore does
 not compare them, and they are considered only where it finds both sides equal. A deletion
-also applies to a version that a ``chmod`` has made of the deleted one (`is_only_chmod`).
+also applies to a version that a ``chmod`` has made of the deleted one, on the server
+(`is_only_chmod`) or on this disk (`differs_only_in_execute_bit`).
 
-A ``chmod`` that crosses a deletion still brings the file back if the file's date changes too, if
-it arrives while the deletion is being sent, or if it is a ``chmod +x`` that arrives afterward.
+A ``chmod`` that crosses an edit is applied before the plan (`stages.crossed_modes`).
 """
 
 from msgspec.structs import replace
@@ -41,17 +41,20 @@ def decide_mode(
     return None
 
 
+def differs_only_in_execute_bit(one: State | None, other: State | None) -> bool:
+    """Whether two states are those of one file, before and after ``chmod +x`` or ``chmod -x``."""
+    return one is not None and one._replace(executable=not one.executable) == other
+
+
 def is_only_chmod(synced: SyncedState, reported: RemoteState, remote_state: State) -> bool:
     """Whether the server's version differs from the synced file in its mode, and nothing else.
 
     ``remote_state`` is that version as this disk can store it, perhaps without an executable bit.
     """
-    before = synced.state
-    is_same_write = remote_state._replace(executable=before.executable) == before
-    if not synced.is_file or not is_same_write or reported.losers:
+    if not synced.is_file or reported.losers:
         return False
-    if remote_state.executable != before.executable:
-        return True
+    if remote_state != synced.state:
+        return differs_only_in_execute_bit(remote_state, synced.state)
     old, new = synced.permissions, reported.synced_permissions(synced)
     return old is not None and new is not None and old.shared != new.shared
 

@@ -48,7 +48,12 @@ from aeorsync.device.folder.model.steps import (
 )
 from aeorsync.device.folder.model.waits import Wait
 from aeorsync.device.folder.plan.deleted_repositories import delete_git_bookkeeping
-from aeorsync.device.folder.plan.mode_changes import decide_mode, is_only_chmod, keep_mode
+from aeorsync.device.folder.plan.mode_changes import (
+    decide_mode,
+    differs_only_in_execute_bit,
+    is_only_chmod,
+    keep_mode,
+)
 from aeorsync.device.folder.scan import program_files
 
 
@@ -163,6 +168,8 @@ class Planner:
             # Decide as if the server were unchanged, but delete the version that it has now.
             decision = reconcile(before, None, before, self._policy)
             return decision._replace(base=Base.REMOTE), False
+        elif remote_state is None and differs_only_in_execute_bit(local_state, before):
+            decision = reconcile(before, before, None, self._policy)
         else:
             decision = reconcile(before, local_state, remote_state, self._policy)
 

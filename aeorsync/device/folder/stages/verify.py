@@ -38,6 +38,7 @@ from aeorsync.device.folder.pair import ScanScope, SyncPair
 from aeorsync.device.folder.plan import found_in_shares, unsent
 from aeorsync.device.folder.scan.ignore import Ignore
 from aeorsync.device.folder.stages.collect import Changes, LocalScan
+from aeorsync.device.folder.stages.crossed_modes import apply_crossed_modes
 from aeorsync.device.folder.stages.former_state import FormerStates
 from aeorsync.device.folder.stages.pending import select_pending
 from aeorsync.runtime import blocking
@@ -98,6 +99,12 @@ async def verify_changes(
             verified.status,
             may_upload=pair.may_upload and writes,
         )
+    syncs_both_ways = pair.options.direction is Direction.BOTH and pair.options.restore is None
+    if verified.pending and verified.local.changes and syncs_both_ways and writes:
+        remaining, verified.pending = await apply_crossed_modes(
+            context, verified.local.changes, verified.pending, verified.status
+        )
+        verified.local = LocalScan(remaining, verified.local.scan)
     return verified
 
 

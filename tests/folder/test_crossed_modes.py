@@ -1,0 +1,161 @@
+"""A ``chmod`` that crosses an edit or a deletion applies to the version that survives."""
+
+import asyncio
+import os
+from collections.abc import Awaitable, Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from aeorsync.core.auth.api_keys import KeyRule
+from tests.folder.scenarios import Person, PersonFactory, sync
+from tests.support.nodes.hosts import Host, pull
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private.folders import PrivateFolderSetup
+from tests.support.timing.clock import FastForwardClock
+
+MODE_CHANGES = pytest.mark.parametrize(
+    ("old", "new"), [(0o644, 0o755), (0o755, 0o644), (0o644, 0o600), (0o600, 0o644)], ids=oct
+)
+ORDERS = pytest.mark.parametrize("first", ["chmod", "other"])
+OTHER_CHANGES = pytest.mark.parametrize("other", ["edit", "deletion"])
+
+
+@pytest.fixture(autouse=True)
+def _umask() -> Iterator[None]:
+    before = os.umask(0o022)
+    yield
+    os.umask(before)
+
+
+@pytest.fixture
+def host(hosts: Callable[..., Host]) -> Host:
+    return hosts(1, wall=FastForwardClock())
+
+
+@pytest.fixture
+def person(hosted: PersonFactory) -> PersonFactory:
+    return hosted
+
+
+def create(who: Person, mode: int) -> None:
+    who.write("f", "f")
+    who.write("bystander", "bystander")
+    (who.path / "f").chmod(mode)
+    who.sync()
+
+
+def cross(a: Person, b: Person, mode: int, other: str) -> None:
+    """Let ``a`` change the mode, and ``b`` edit or delete the file."""
+    (a.path / "f").chmod(mode)
+    if other == "edit":
+        b.write("f", "edited")
+    else:
+        (b.path / "f").unlink()
+
+
+def assert_settled(mode: int, other: str, *people: Person) -> None:
+    for who in people:
+        assert who.sync().changes == 0
+        if other == "edit":
+            assert (who.names, who.read("f")) == (["bystander", "f"], "edited")
+            assert oct((who.path / "f").stat().st_mode & 0o777) == oct(mode)
+        else:
+            assert who.names == ["bystander"]
+
+
+@MODE_CHANGES
+@ORDERS
+@OTHER_CHANGES
+def test_a_client_finds_the_other_change_on_the_server(a, b, c, old, new, first, other):
+    create(a, old)
+    b.sync()
+    cross(a, b, new, other)
+    sync(a, b, a, c) if first == "chmod" else sync(b, a, b, c)
+    assert_settled(new, other, a, b, c)
+
+
+@ORDERS
+@OTHER_CHANGES
+@pytest.mark.parametrize(("old", "new"), [(0o644, 0o700), (0o600, 0o755)], ids=oct)
+def test_a_client_of_a_private_folder_finds_it_too(
+    node: NodeProcess, tmp_path: Path, old: int, new: int, first: str, other: str
+) -> None:
+    diary = PrivateFolderSetup(node, f"/{tmp_path.name}", tmp_path)
+    a, b = diary.add_device(), diary.add_device()
+    create(a, old)
+    b.sync()
+    cross(a, b, new, other)
+    sync(a, b, a) if first == "chmod" else sync(b, a, b)
+    assert_settled(new, other, a, b)
+
+
+@MODE_CHANGES
+@ORDERS
+@OTHER_CHANGES
+def test_two_nodes_accept_the_changes_while_disconnected(
+    a, b, hosts: Callable[..., Host], loop: asyncio.Runner, old, new, first, other
+):
+    b.host = hosts(2, wall=a.host.wall)
+    create(a, old)
+    loop.run(pull(b.host, a.host))
+    b.sync()
+    cross(a, b, new, other)
+    sync(a, b) if first == "chmod" else sync(b, a)
+    for asker, server in [(a.host, b.host), (b.host, a.host)] * 2:
+        loop.run(pull(asker, server))
+    sync(a, b)
+    assert_settled(new, other, a, b)
+    assert a.host.repository.head.root == b.host.repository.head.root
+    assert list(a.host.repository.conflicts()) == []
+
+
+@pytest.mark.parametrize("new", [0o755, 0o600], ids=oct)
+@ORDERS
+@OTHER_CHANGES
+def test_a_change_arrives_just_before_the_commit_of_the_other(a, b, new, first, other):
+    create(a, 0o644)
+    b.sync()
+    cross(a, b, new, other)
+    early, late = (a, b) if first == "chmod" else (b, a)
+
+    async def sync_early() -> None:
+        async with early.opened() as folder:
+            await folder.run_once()
+
+    def overtake(path: str, _is_done: object) -> Awaitable[None] | None:
+        if "commit" not in path or has_overtaken:
+            return None
+        has_overtaken.append(True)
+        return sync_early()
+
+    has_overtaken: list[bool] = []
+    late.hook = overtake
+    sync(late, early, late)
+    assert has_overtaken
+    assert_settled(new, other, a, b)
+
+
+def test_a_touch_does_not_undo_the_chmod_of_an_edit_on_another_node(
+    a, b, hosts: Callable[..., Host], loop: asyncio.Runner
+):
+    b.host = hosts(2, wall=a.host.wall)
+    create(a, 0o644)
+    loop.run(pull(b.host, a.host))
+    b.sync()
+    os.utime(a.path / "f", ns=(1, 1))
+    cross(b, b, 0o755, "edit")
+    sync(a, b)
+    for asker, server in [(a.host, b.host), (b.host, a.host)] * 2:
+        loop.run(pull(asker, server))
+    sync(a, b)
+    assert_settled(0o755, "edit", a, b)
+
+
+def test_a_reader_who_has_changed_the_mode_still_gets_the_edit(a, b):
+    create(b, 0o644)
+    a.token = a.host.here.make_key(rules=(KeyRule("/**", "-r--l---"), KeyRule("/", "-r--l---")))[0]
+    a.sync()
+    cross(a, b, 0o755, "edit")
+    sync(b, a)
+    assert a.read("f") == "edited"
