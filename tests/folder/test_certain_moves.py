@@ -289,24 +289,62 @@ def test_a_directory_takes_the_name_of_one_that_was_moved_into_it(a, b):
     assert (visit_old("page"), visit_new("page")) == ("site/page", "next/page")
 
 
-@pytest.mark.parametrize(("error", "step"), [(LockedError, 2), (KilledError, 2), (KilledError, 3)])
-def test_an_interrupted_swap_leaves_no_third_name(a, b, monkeypatch, error, step):
-    create_and_sync(a, b, "rome/list", "paris/list")
+def fail_move_request(monkeypatch: pytest.MonkeyPatch, number: int, error: BaseException) -> None:
     move_item = SyncCalls.move_item
     calls = []
 
     async def fail_once(*args):
         calls.append(args)
-        if len(calls) == step:
-            raise error("interrupted")
+        if len(calls) == number:
+            raise error
         return await move_item(*args)
 
     monkeypatch.setattr(SyncCalls, "move_item", fail_once)
-    swap(a, "rome", "paris")
+
+
+def rotate(who: Person, names: list[str]) -> None:
+    """Give each item the name before its own, and the first item the last name."""
+    for path, to in zip([*names, "aside"], ["aside", *names], strict=True):
+        who.move(path, to)
+
+
+@pytest.mark.parametrize("inner", ["", "/list"])
+@pytest.mark.parametrize("error", [KilledError, LockedError])
+@pytest.mark.parametrize(("count", "step"), [(2, 2), (2, 3), (3, 3), (4, 3), (4, 5)])
+def test_an_interrupted_exchange_leaves_no_third_name(
+    a, b, monkeypatch, count, step, error, inner
+):
+    names = ["rome", "paris", "oslo", "bern"][:count]
+    paths = [name + inner for name in names]
+    create_and_sync(a, b, *paths)
+    visit = create_public_link(a, paths[-1])
+    fail_move_request(monkeypatch, step, error("interrupted"))
+    rotate(a, names)
+    expected = a.names, a.texts
     with suppress(KilledError):
         a.sync()
+    if error is KilledError:
+        b.sync()  # it gets the third name for now
     sync(a, b)
-    assert a.texts == b.texts == {"rome/list": "paris/list", "paris/list": "rome/list"}
+    assert (a.names, a.texts) == (b.names, b.texts) == expected
+    if error is KilledError:
+        assert visit() == paths[-1]
+
+
+def test_an_interrupted_exchange_whose_free_name_is_taken_ends_with_a_number(a, b, monkeypatch):
+    names = ["rome", "paris", "oslo"]
+    create_and_sync(a, b, *(f"{name}/list" for name in names))
+    fail_move_request(monkeypatch, 3, KilledError("interrupted"))
+    rotate(a, names)
+    with suppress(KilledError):
+        a.sync()
+    b.sync()
+    [free] = set(names) - set(b.names)
+    b.write(f"{free}/new", "new")
+    sync(b, a, b)
+    assert a.texts == b.texts
+    assert a.all_contents == ["new", "oslo/list", "paris/list", "rome/list"]
+    assert not [name for name in a.names if "moving" in name]
 
 
 @pytest.mark.parametrize("step", [1, -1])

@@ -3,22 +3,24 @@
 The server then also moves what this folder lacks: deselected, undownloaded and newer contents. If
 it refuses, the plan uploads and deletes the files one by one.
 
-Items that exchange their names go through a third name. The next pass resumes from there.
+Items that exchange their names go through a third name (`exchanges`).
 """
 
 from collections import defaultdict
 from collections.abc import Collection, Container, Iterator
-from typing import Final, NamedTuple
+from functools import partial
+from typing import Final
 
 from aeorsync.core.dicts import without_none
 from aeorsync.core.modes import missing_read_bits
 from aeorsync.core.temporary_names import is_in_trash, is_temporary
 from aeorsync.device.folder.context import PassContext
 from aeorsync.device.folder.disk.file_content import read_modes
+from aeorsync.device.folder.ledger.exchanges import PlannedRename
 from aeorsync.device.folder.local_checks.exclusions import remote_private_folders
 from aeorsync.device.folder.model import local, remote
 from aeorsync.device.folder.model.local import WHOLE_FOLDER, LocalChanges, LocalMoves
-from aeorsync.device.folder.moves import detection
+from aeorsync.device.folder.moves import detection, exchanges
 from aeorsync.device.folder.moves.records import PathMap
 from aeorsync.device.folder.plan.withheld import withheld_predicate
 from aeorsync.device.folder.transfers import MIN_REQUEST_BYTES
@@ -42,15 +44,6 @@ REFUSALS: Final = (
     LockedError,
     NotFoundError,
 )
-
-
-class _Rename(NamedTuple):
-    """A rename to send. ``after`` is the old path of the rename that vacates its target."""
-
-    source: str
-    created: int
-    target: str
-    after: str | None
 
 
 def find_outdated_renames(context: PassContext, changes: LocalChanges) -> dict[str, str]:
@@ -146,63 +139,49 @@ async def send_renames(
         r for r in renames if arriving.keys() & local.ancestor_folders([r.target]) <= {r.source}
     ]
     enclosed = [r for r in renames if r.after == r.source and r.source in arriving]
-    waiting: defaultdict[str | None, list[_Rename]] = defaultdict(list)
+    waiting: defaultdict[str | None, list[PlannedRename]] = defaultdict(list)
     for rename in renames:
         waiting[rename.after].append(rename)
 
-    async def send(source: str, created: int, target: str) -> bool:
-        attempted.add((source, target))
-        context.urgent_changes.own_paths.update((source, target))
-        return await send_rename(context, source, created, target, sent)
+    send = partial(_attempt_rename, context, attempted)
 
-    async def send_all_after(vacated: str | None) -> None:
-        ready = waiting.pop(vacated, [])
-        for source, created, target, _ in ready:  # the list grows
-            if await send(source, created, target):
-                sent.add(source)
-                ready.extend(waiting.pop(source, ()))
-
-    for source, created, target, _ in await blocking.run(_interrupted_renames, context, moved):
-        aside = _third_name(source, created)
-        if (aside, target) not in attempted and not await send(aside, created, target):
-            await send(aside, created, source)
-    await send_all_after(None)
-    for rename in (*_first_of_each_cycle(renames), *enclosed):
-        source, created, target, after = rename
-        attempted.add((source, target))
-        waiting[after].remove(rename)
-        aside = _third_name(source, created)
-        if await send(source, created, aside):
+    ready = waiting.pop(None, [])
+    for source, created, target, _ in ready:  # the list grows
+        if await send(source, created, target, sent):
             sent.add(source)
-            await send_all_after(source)
-            awaited = arriving[source] if after == source else target
-            if awaited not in sent or not await send(aside, created, target):
-                sent.remove(source)
-                await send(aside, created, source)
+            ready.extend(waiting.pop(source, ()))
+    for first in (*_first_of_each_cycle(renames), *enclosed):
+        if (first.source, first.target) in attempted:
+            continue
+        attempted.add((first.source, first.target))
+        exchange = [first]
+        for rename in exchange:  # the list grows
+            exchange += (
+                r for r in waiting[rename.source] if (r.source, r.target) not in attempted
+            )
+        await exchanges.send_exchange(context, exchange, send, sent)
     return sent
 
 
-def _third_name(path: str, created: int) -> str:
-    """Return a path that was never used, so that the item keeps its identity there."""
-    return f"{path} (moving {created:x})"
+async def resume_exchanges(context: PassContext, attempted: set[tuple[str, str]]) -> bool:
+    """Continue the interrupted exchanges of names. Return whether one has ended by a rename."""
+    return await exchanges.resume_exchanges(context, partial(_attempt_rename, context, attempted))
 
 
-def _interrupted_renames(context: PassContext, moved: LocalMoves) -> list[_Rename]:
-    """Return the renames of the items that the server has under their third names."""
-    interrupted = []
-    for source, (created, reported) in context.ledger.items.at(moved).items():
-        target = moved[source]
-        if (
-            target
-            and created
-            and created != reported
-            and context.ledger.pending_at(_third_name(source, created))
-        ):
-            interrupted.append(_Rename(source, created, target, None))
-    return interrupted
+async def _attempt_rename(
+    context: PassContext,
+    attempted: set[tuple[str, str]],
+    source: str,
+    created: int,
+    target: str,
+    vacated: Collection[str],
+) -> bool:
+    attempted.add((source, target))
+    context.urgent_changes.own_paths.update((source, target))
+    return await send_rename(context, source, created, target, vacated)
 
 
-def _first_of_each_cycle(renames: list[_Rename]) -> Iterator[_Rename]:
+def _first_of_each_cycle(renames: list[PlannedRename]) -> Iterator[PlannedRename]:
     """Yield one rename from each group of items that exchange their names."""
     unvisited = {rename.source: rename.target for rename in renames}
     for rename in renames:
@@ -232,7 +211,7 @@ async def send_rename(
 
 def _possible_renames(
     context: PassContext, moved: LocalMoves, attempted: Container[tuple[str, str]]
-) -> Iterator[_Rename]:
+) -> Iterator[PlannedRename]:
     """Yield the renames that can be sent, at once or after another of them."""
     ledger = context.ledger
     outermost = _outermost_renames(moved, attempted)
@@ -258,7 +237,7 @@ def _possible_renames(
         if not above.isdisjoint(private) or is_withheld(target, is_directory):
             continue
         if created is not None and displaced.isdisjoint({"", source, *above}):
-            yield _Rename(source, created, target, after)
+            yield PlannedRename(source, created, target, after)
 
 
 def _outermost_renames(moved: LocalMoves, attempted: Container[tuple[str, str]]) -> dict[str, str]:

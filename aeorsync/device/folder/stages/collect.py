@@ -22,6 +22,7 @@ from aeorsync.device.folder.disk.temp_cleanup import (
     needs_cleanup,
 )
 from aeorsync.device.folder.ledger import backlog
+from aeorsync.device.folder.ledger.exchanges import unfinished_exchanges
 from aeorsync.device.folder.local_checks import exclusions, new_patterns, placeholders, state_reset
 from aeorsync.device.folder.local_checks.state_reset import RelativeAge
 from aeorsync.device.folder.model import local
@@ -147,6 +148,7 @@ class ChangeCollector:
             self._ledger.items.has_displaced()
             or journal.moved_from is not None
             or bool(journal.exposing_moves or journal.moves_in_use)
+            or bool(unfinished_exchanges(journal))
             or (not self._ledger.is_empty() and self._may_be_renamed(scanned.changes))
         )
         return Changes(

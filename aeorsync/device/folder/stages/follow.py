@@ -63,8 +63,11 @@ async def follow_moves(
     requested, so that none is requested twice.
     """
     local_changes = changes.local.changes
-    if await blocking.run(exposure.forget_withdrawn_work, context):
-        return _next_scope(scan_scope, more_paths=set())
+    may_send = _may_send_renames(pair)
+    may_resume = may_send and not attempted  # once in a pass
+    has_resumed = may_resume and await requests.resume_exchanges(context, attempted)
+    if has_resumed or await blocking.run(exposure.forget_withdrawn_work, context):
+        return _next_scope(scan_scope, {WHOLE_FOLDER} if has_resumed else set())
 
     moved = await blocking.run(detection.find_moved_directories, context, local_changes)
     earlier_attempts = len(attempted)
@@ -72,7 +75,6 @@ async def follow_moves(
     unsent: LocalMoves = {}
     taken: set[str] = set()
     to_retry: LocalMoves = {}
-    may_send = _may_send_renames(pair)
     if may_send:
         sent, to_retry = await _send_renames(pair, context, changes, moved, read_remote, attempted)
         if len(attempted) == earlier_attempts:
