@@ -3,6 +3,7 @@
 import asyncio
 import random
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -131,7 +132,12 @@ def test_a_file_that_is_put_back_is_no_longer_held(a: Person, b: Person, gate: G
 
 @pytest.mark.parametrize(
     ("deleted", "is_recent", "waits"),
-    [("draft.odt", True, True), ("draft.odt", False, False), ("photo.jpg", True, False)],
+    [
+        ("draft.odt", True, True),
+        ("draft.odt", False, False),
+        ("photo.jpg", True, False),
+        ("letters/draft.odt", True, False),
+    ],
 )
 def test_a_file_that_was_refused_earlier_delays_only_deletions_that_it_may_replace(
     a: Person,
@@ -149,7 +155,7 @@ def test_a_file_that_was_refused_earlier_delays_only_deletions_that_it_may_repla
         monkeypatch.setattr(waiting_deletions, "RECENT_NS", 0)
     a.delete(deleted)
     reasons = {problem.why for problem in a.sync().problems}
-    assert (deleted in gate.names, HELD in reasons) == (waits, waits)
+    assert (Path(deleted).name in gate.names, HELD in reasons) == (waits, waits)
 
 
 def test_moves_and_deletions_that_make_way_do_not_wait(a: Person, b: Person, gate: Gate) -> None:

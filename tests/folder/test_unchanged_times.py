@@ -9,9 +9,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from aeorsync.device.folder.context import ProgressCounter
+from aeorsync.device.folder.download import pull
 from aeorsync.device.folder.model.local import is_recent_timestamp
 from aeorsync.device.folder.pair import ScanScope
-from tests.folder.scenarios import Person, create_and_sync, create_conflict, sync
+from tests.folder.scenarios import Person, create_and_sync, create_conflict, record_calls, sync
 from tests.support.disks.small_disk import tmpfs
 from tests.support.folders.synced_folders import RandomEditModel, SyncedFolder
 from tests.support.nodes.processes import wait_until
@@ -159,3 +161,15 @@ def test_an_edit_is_uploaded_for_all_hard_links_of_a_reported_file(a: Person, b:
     a.sync_scope(ScanScope("local", frozenset({"one"})))
     b.sync()
     assert b.texts == {"one": "edited", "other": "edited"}
+
+
+def test_deleting_many_bytes_reports_its_progress(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(pull, "MAX_DELETED_BYTES", 1)
+    create_and_sync(a, b, "d/1", "d/2", "d/3")
+    a.delete("d")
+    a.sync()
+    counted = record_calls(monkeypatch, ProgressCounter, "add")
+    assert not b.sync().problems
+    assert (b.names, counted) == ([], [1, 1, 2])

@@ -136,5 +136,9 @@ def test_full_server_fails_large_uploads_early_and_other_changes_still_sync(
             fill_disk(small / "others")
             (folder / "small").unlink()
             (folder / "new").write_bytes(BODY * 10)
+            assert subprocess.run(sync, check=False, capture_output=True).returncode == 32
+            # The new file may be the deleted one, so the deletion needs a release.
+            release = [*sync[:4], "release", str(folder), "--delete-remote"]
+            subprocess.run(release, check=True, capture_output=True)
             assert subprocess.run(sync, check=False, capture_output=True).returncode == 31
             assert list(client.list("/f")) == []

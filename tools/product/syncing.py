@@ -1,6 +1,7 @@
 """Syncs a laptop, checks convergence, and records the uploads in the model."""
 
 import re
+import subprocess
 import time
 from collections.abc import Callable, Collection
 from dataclasses import replace
@@ -25,12 +26,13 @@ from tools.product.model import (
     versions_in,
 )
 from tools.product.scripts import DENIED, TOP, is_within, touches
-from tools.product.world import WITHHELD, World, changed_paths
+from tools.product.world import HOLD, WITHHELD, World, changed_paths
 
 _WATCH_TIMEOUT_S: Final = 60
 _CONFIRMATION_TIMEOUT_S: Final = 5 * POLL_INTERVAL_S
 _PROBLEMS_LAST_S: Final = 3
 """A watching client that reports problems for this long has finished what it can do."""
+_BEHIND_UPLOAD: Final = "which cannot be uploaded"
 _DELETE_WITHHELD: Final = "--delete-withheld"
 
 
@@ -351,8 +353,24 @@ def _replaced_by_edits(laptop: Laptop) -> set[Placed]:
     }
 
 
+def _sync_and_release(
+    world: World, laptop: Laptop, *, is_confirmed: bool = False
+) -> subprocess.CompletedProcess:
+    """Sync once. Release the deletions that are held behind a refused file, as the advice says."""
+    done = laptop.sync_once(is_confirmed=is_confirmed)
+    if done.returncode != HELD:
+        return done
+    status = laptop.status()
+    if status["held"] or not any(_BEHIND_UPLOAD in one["message"] for one in status["problems"]):
+        return done
+    world.log_command(done)
+    world.questions[HOLD] += 1
+    laptop.account.require(*laptop.release_command(), "--delete-remote")
+    return laptop.sync_once(is_confirmed=is_confirmed)
+
+
 def _run_once(world: World, laptop: Laptop, *, is_repeated: bool = False) -> SyncOutcome:
-    done = laptop.sync_once()
+    done = _sync_and_release(world, laptop)
     if done.returncode == HELD:
         message = world.log_command(done)
         guard.record_hold(world, laptop)
@@ -362,7 +380,7 @@ def _run_once(world: World, laptop: Laptop, *, is_repeated: bool = False) -> Syn
             return SyncOutcome.HELD
         if "--held remote" in message and laptop.is_afresh:  # no limit confirms these
             laptop.release_all()
-        done = laptop.sync_once(is_confirmed=True)
+        done = _sync_and_release(world, laptop, is_confirmed=True)
         if done.returncode in IN_SYNC:
             after = laptop.tree(), world.site.tree(laptop.node)
             guard.require_kept(message, {HERE: (disk, after[0]), THERE: (server, after[1])})

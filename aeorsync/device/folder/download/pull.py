@@ -22,7 +22,7 @@ from contextlib import suppress
 from itertools import chain
 from typing import Final
 
-from aeorsync.core.batches import batched
+from aeorsync.core.batches import batch_by_size, batched
 from aeorsync.core.chunks.delta_bases import ReplacedChunks
 from aeorsync.core.dicts import group_pairs
 from aeorsync.core.versions import Kind
@@ -58,7 +58,7 @@ from aeorsync.device.folder.model.events import (
     Side,
 )
 from aeorsync.device.folder.model.remote import is_folder
-from aeorsync.device.folder.model.steps import Download, Plan, paths_of
+from aeorsync.device.folder.model.steps import DeleteLocal, Download, Plan, paths_of
 from aeorsync.device.folder.observe import interrupted
 from aeorsync.device.folder.transfers import MAX_CONCURRENT_PIECES
 from aeorsync.errors import AeorError
@@ -70,6 +70,7 @@ from aeorsync.wire.framing import Chunk
 
 MISSING_TEXT: Final = "some of its content is missing on the server; it will be retried"
 MAX_BATCH_FILES: Final = 1000
+MAX_DELETED_BYTES: Final = 1 << 30
 
 
 async def pull(
@@ -421,7 +422,15 @@ class _Pull:
     # Deletions
 
     async def _apply_deletions(self) -> None:
-        removes = list(self._deletes.values())
+        # Each file is read first, so deleting many bytes takes long and reports its progress.
+        files = (step for step in self._deletes.values() if not step.fingerprint.is_folder)
+        batches = list(batch_by_size(files, lambda step: step.fingerprint.size, MAX_DELETED_BYTES))
+        last = batches.pop() if batches else []
+        last += (step for step in self._deletes.values() if step.fingerprint.is_folder)
+        for batch in (*batches, last):
+            await self._delete_batch(batch)
+
+    async def _delete_batch(self, removes: list[DeleteLocal]) -> None:
         ledger = self._context.ledger
         directories = [step.path for step in removes if step.fingerprint.is_folder]
         if directories:

@@ -7,7 +7,7 @@ A file is *new* if its path was not synced, or had another inode.
     ------------------                            -----------------
     was found with the deletion                   always
     was found before, and is on its way           if it was written within `RECENT_NS`
-    was reported as a problem before              the same, if both have the same extension
+    was reported as a problem before              the same, in its directory, with its extension
 
 A deletion also waits while a sibling folder cannot be searched, since the file may have moved
 there. A proven move waits only for its new path, and a deletion that makes way for an upload never
@@ -19,7 +19,6 @@ may release them (`guard.holds`).
 """
 
 import stat
-from collections import defaultdict
 from collections.abc import AsyncIterator, Collection, Iterable
 from collections.abc import Set as AbstractSet
 from contextlib import asynccontextmanager, suppress
@@ -27,6 +26,7 @@ from itertools import chain, islice
 from posixpath import splitext
 from typing import Final
 
+from aeorsync.core.dicts import group_pairs
 from aeorsync.core.plurals import format_count, join_first
 from aeorsync.core.times import NS_PER_S
 from aeorsync.device.folder.context import PassContext
@@ -38,7 +38,13 @@ from aeorsync.device.folder.model.events import Problem, ProblemReason, Side
 from aeorsync.device.folder.model.local import WHOLE_FOLDER, LocalChange, LocalChanges
 from aeorsync.device.folder.model.remote import is_folder
 from aeorsync.device.folder.model.steps import Plan, paths_of
-from aeorsync.device.folder.model.waits import WITHHELD, Step, Until, waiting_paths
+from aeorsync.device.folder.model.waits import (
+    PRIVATE_ON_SERVER,
+    WITHHELD,
+    Step,
+    Until,
+    waiting_paths,
+)
 from aeorsync.device.folder.pair import ScanScope, SyncPair
 from aeorsync.device.folder.scan.same_file import Match, find_file_moves
 from aeorsync.errors import AeorError
@@ -147,9 +153,7 @@ class _DeletionTracker:
             WaitingDeletions(frozenset([source]), frozenset([moves[source]]), is_move=True)
             for source in deleted & moves.keys()
         )
-        self._order.groups += self._group_by_extension(
-            deleted - moves.keys(), unexplained, found_now
-        )
+        self._order.groups += self._group_by_kind(deleted - moves.keys(), unexplained, found_now)
 
     def finish(self) -> None:
         """Store the deletions that still wait, and report the held ones. Blocking."""
@@ -194,8 +198,9 @@ class _DeletionTracker:
         plan = self._plan
         paths = {path for path, change in changes.items() if _is_new_file(change)}
         paths -= plan.state_updates.keys() | paths_of([*plan.downloads, *plan.local_deletes])
-        # They were there before, but ignored or unknown to the ledger.
-        paths.difference_update(*(wait.paths for wait in plan.waits if wait.reason is WITHHELD))
+        # Like ignored files, these are meant to stay off the server.
+        withheld = (wait for wait in plan.waits if wait.reason in {WITHHELD, PRIVATE_ON_SERVER})
+        paths -= waiting_paths(withheld, Step.UPLOAD)
         for problem in skipped:
             synced = self._pair.ledger.synced_state(problem.path)
             if problem.why in _READ_FAILURES and (synced is None or synced.is_folder):
@@ -223,22 +228,22 @@ class _DeletionTracker:
         has_more = backlog.unsynced(is_local=True).paths > self._files_in_slice
         return {_BACKLOG} if has_more and not backlog.is_first_sync else set()
 
-    def _group_by_extension(
+    def _group_by_kind(
         self, deleted: AbstractSet[str], new_files: AbstractSet[str], found_now: AbstractSet[str]
     ) -> list[WaitingDeletions]:
         """Return the groups of deletions that have the same new files to wait for."""
         if not deleted:
             return []
-        extensions = set(map(_extension, deleted)) - {""}
-        refused = defaultdict[str, set[str]](set)
+        kinds = {path: _directory_and_extension(path) for path in deleted}
+        wanted = {(directory, extension) for directory, extension in kinds.values() if extension}
         unscanned = (path for path in self._known_problems if not self._was_scanned(path))
-        for path in chain(new_files - found_now, unscanned):
-            if _extension(path) in extensions and self._is_recent_and_new(path):
-                refused[_extension(path)].add(path)
-        groups = defaultdict[frozenset[str], set[str]](set)
-        blockers = {extension: frozenset(paths) for extension, paths in refused.items()}
-        for path in deleted:
-            groups[blockers.get(_extension(path), frozenset())].add(path)
+        refused = group_pairs(
+            (kind, path)
+            for path in chain(new_files - found_now, unscanned)
+            if (kind := _directory_and_extension(path)) in wanted and self._is_recent_and_new(path)
+        )
+        blockers = {kind: frozenset(paths) for kind, paths in refused.items()}
+        groups = group_pairs((blockers.get(kinds[path], frozenset()), path) for path in deleted)
         return [
             WaitingDeletions(frozenset(paths), earlier | found_now)
             for earlier, paths in groups.items()
@@ -337,5 +342,5 @@ def _is_new_file(change: LocalChange) -> bool:
     return synced is None or synced.fingerprint.inode != now.inode
 
 
-def _extension(path: str) -> str:
-    return splitext(path)[1].lower()
+def _directory_and_extension(path: str) -> tuple[str, str]:
+    return local.parent(path), splitext(path)[1].lower()
