@@ -19,6 +19,8 @@ from tests.mount.places import Place, error_of, files_in, names_in, place_on, re
 from tests.support.nodes.idle import await_idle
 from tests.support.nodes.processes import NodeProcess, wait_until
 from tests.support.processes.patches import patched
+from tests.support.seeded import seeded_bytes
+from tests.support.storage.rot import rot
 
 LARGE = random.Random(1).randbytes(3 * MIB)
 EVERYTHING_PROVEN = """
@@ -290,6 +292,30 @@ def test_eviction_keeps_content_that_changed_without_its_times_as_a_conflict(pla
     await_idle(place.mount)
     assert place.read("file") == LARGE
     assert set(files_in(top).values()) == {LARGE, changed}
+
+
+@plain_only
+def test_eviction_keeps_a_file_until_its_rotted_copy_on_the_server_is_repaired(place):
+    top, photo = place.start({}, "--cache-size", "1M"), seeded_bytes(3 * MIB)
+    (top / "photo").touch()
+    with (top / "photo").open("rb"):  # an open file is not evicted
+        (top / "photo").write_bytes(photo)
+        await_idle(place.mount)
+        rot(place.node.data, photo, MIB)
+    wait_until(lambda: not place.is_local("photo"))
+    assert place.read("photo") == photo
+
+
+@plain_only
+def test_a_cached_file_repairs_its_rotted_copy_on_the_server(place):
+    photo = seeded_bytes(300_000)
+    top = place.start({"photo": photo})
+    assert (top / "photo").read_bytes() == photo
+    rot(place.node.data, photo)
+    assert place.node.post("/system/repair")["unreadable_files"] == [f"{place.root}/photo"]
+    (top / "note").write_text("a pass reads the changes, and so learns of the damage")
+    wait_until(lambda: not place.server.damaged_paths(place.root))
+    assert place.read("photo") == photo
 
 
 @plain_only

@@ -93,6 +93,7 @@ class RemainingWork(msgspec.Struct):
         has_remote_changes: Whether the server has more to report about the pass's commits.
         needs_full_pass: Whether the next pass must cover the whole folder. Set after all stages.
         root_hash: The server state up to which all changes were read. Empty if there is none.
+        server_damage: `DiffReply.damage` of the last page that was read; None without any.
     """
 
     retry_paths: set[str] = set()
@@ -101,6 +102,7 @@ class RemainingWork(msgspec.Struct):
     needs_full_pass: bool = False
     root_hash: str = ""
     timed_waits: dict[str, float] = {}
+    server_damage: str | None = None
 
 
 class PassStats(msgspec.Struct):

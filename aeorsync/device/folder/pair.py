@@ -108,6 +108,7 @@ class SyncPair(msgspec.Struct):
         login_id: Names the login, whose other folders are siblings (`siblings.finding`). Empty if
             the folder has no record among theirs.
         lender: Lends the files to the node on this machine. None unless that was turned on.
+        handled_damage: The `DiffReply.damage` after which the folder last sent what it could.
     """
 
     root: SafeRoot
@@ -144,6 +145,7 @@ class SyncPair(msgspec.Struct):
     has_new_scope: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
     login_id: str = ""
     lender: Lender | None = None
+    handled_damage: str = ""
 
     @property
     def may_upload(self) -> bool:

@@ -14,6 +14,7 @@ run in this order, and each takes the result of those before it:
     order      lets deletions wait for the files that may replace them (`stages.waiting_deletions`)
     execute    downloads, uploads and updates conflict copies (`stages.execute`)
     clean up   removes obsolete temporary files
+    repair     sends the content that the server has lost (`stages.repair`)
 
 A stage returns the paths that must wait (`model.waits`), and whether a full pass has to follow.
 Only this module acts on that. Statistics, errors and paths that changed during a step go into the
@@ -31,7 +32,7 @@ plan needs and keeps only their hashes. The upload reads the files again.
 
 import asyncio
 from collections.abc import Container, Iterable
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from typing import Final
 
 from msgspec.structs import replace
@@ -66,6 +67,7 @@ from aeorsync.device.folder.stages import planning, waiting_deletions
 from aeorsync.device.folder.stages.collect import ChangeCollector, Changes, is_of_directory
 from aeorsync.device.folder.stages.shares import check_shares
 from aeorsync.device.folder.stages.verify import VerifiedChanges, verify_changes
+from aeorsync.errors import AeorError, UnexpectedResponseError
 from aeorsync.runtime import blocking
 
 _MAX_MOVE_ROUNDS: Final = 20
@@ -130,7 +132,7 @@ class SyncPass:
             # An edit that the server has lost is planned only by a pass that reads its changes.
             if offered and await blocking.run(self._unreported_among, offered):
                 self._scan_scope = replace(self._scan_scope, remote=True)
-            remaining.needs_full_pass = await self._run_stages()
+            remaining.needs_full_pass = await self._run_and_repair()
         except BaseException:
             transfers.requeue_finished(finished)
             raise
@@ -212,6 +214,27 @@ class SyncPass:
             elif self._context.keeps_changing(path) and not is_reported:
                 text = "it is being changed or used by a program; it will be checked again"
                 self._context.report_problem(path, ProblemReason.CHANGING, text)
+
+    async def _run_and_repair(self) -> bool:
+        """Run the stages and repair the server. Return whether a full pass has to follow."""
+        try:
+            needs_full_pass = await self._run_stages()
+        except UnexpectedResponseError:  # a node cannot list a file whose chunk list it has lost
+            with suppress(AeorError):
+                if await self._repair_server():
+                    return True
+            raise
+        damage, is_full = self._context.remaining.server_damage, self._scan_scope.paths is None
+        if damage is None or (damage == self._pair.handled_damage and not is_full):
+            return needs_full_pass
+        is_repaired = bool(damage) and await self._repair_server()
+        self._pair.handled_damage = damage
+        return needs_full_pass or is_repaired
+
+    async def _repair_server(self) -> bool:
+        from aeorsync.device.folder.stages.repair import repair_server  # noqa: PLC0415  # rare
+
+        return not self._options.dry_run and await repair_server(self._pair, self._context)
 
     async def _run_stages(self) -> bool:
         """Run the stages, and return whether a full pass has to follow."""

@@ -167,6 +167,11 @@ class HostileServer:
         """Request all chunks."""
         return set(hashes)
 
+    async def damaged_paths(self, folder: str) -> list[str]:
+        """Report no damage."""
+        del folder
+        return []
+
     async def send_chunks(
         self,
         chunks: Sequence[Chunk],

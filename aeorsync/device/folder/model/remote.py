@@ -107,6 +107,9 @@ class Server(Protocol):
     async def find_unreadable(self, hashes: Sequence[bytes]) -> set[bytes]:
         """Have the server read chunks, and return those that it cannot provide intact."""
 
+    async def damaged_paths(self, folder: str) -> list[str]:
+        """Return the files in a folder whose content the server has lost."""
+
     async def send_chunks(
         self,
         chunks: Sequence[Chunk],

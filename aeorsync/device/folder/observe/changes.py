@@ -187,6 +187,7 @@ class RemoteChangeReader:
         if self._online is not None:
             diff = partial(diff, omit_chunks=True)
         async for page in diff_pages(diff, cursor, self._context.scope.globs):
+            self._context.remaining.server_damage = page.damage or ""
             if inline and page.inline:  # of one page only, which bounds their memory
                 # Imported here: a pass without changes does not need decompression.
                 from aeorsync.client.calls.inline import read_inline_chunks  # noqa: PLC0415

@@ -14,7 +14,7 @@ from aeorsync.device.folder.model.waits import Wait
 from aeorsync.device.folder.observe.unseen import VersionStatus
 from aeorsync.device.folder.on_demand import chunk_ids, download_space, lost, missing, steps
 from aeorsync.device.folder.on_demand.listing import OnlineListing
-from aeorsync.device.folder.on_demand.state import MountBridge
+from aeorsync.device.folder.on_demand.state import MountBridge, is_online
 from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
@@ -56,6 +56,12 @@ class PassHooks:
         return await blocking.run(
             lost.correct_status, context, status, unreported_edits, self._on_demand.read_cached
         )
+
+    def make_local_if_cached(self, context: PassContext, path: str) -> None:
+        """Turn an online-only file into a local one, if all of it is cached. Blocking."""
+        if is_online(context.ledger.synced_state(path)):
+            read = self._on_demand.read_cached
+            lost.recover_from_cache(context.root, context.ledger, path, read)
 
     def paths_open_for_writing(self) -> Container[str]:
         """Return the files that programs have opened for writing through the mount."""

@@ -1,0 +1,235 @@
+"""A synced folder sends the content that its server has lost, and nothing else."""
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from aeorsync.client.calls.sync import SyncCalls
+from aeorsync.core.hashing import HASH_SIZE, chunk_id
+from aeorsync.core.paths import parse
+from aeorsync.core.reconcile import Direction
+from aeorsync.device.folder.disk import file_content
+from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.observe import forgeries
+from tests.folder.scenarios import NO_DELETE_LIMIT, Person, record_calls
+from tests.support.folders.synced_folders import delete_ledger
+from tests.support.nodes.processes import NodeProcess
+from tests.support.private.folders import PrivateFolderSetup
+from tests.support.seeded import seeded_bytes
+from tests.support.storage.backups import opened
+from tests.support.storage.rot import rot
+
+LARGE = 6_000_000  # the node stores its list of chunks in pieces
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Iterator[NodeProcess]:
+    with NodeProcess(tmp_path / "node") as process:
+        yield process
+
+
+@pytest.fixture
+def ada(node: NodeProcess, tmp_path: Path) -> Person:
+    return Person(tmp_path / "ada", node, "/docs", NO_DELETE_LIMIT)
+
+
+def unreadable_files(node: NodeProcess) -> list[str]:
+    """Have the node read everything, and return the files that it cannot."""
+    return sorted(node.post("/system/repair")["unreadable_files"])
+
+
+def rot_first_reference(node: NodeProcess, path: str) -> None:
+    """Damage a file's header, or the first piece of its chunk list if that is long."""
+    node.stop()
+    with opened(node.data) as repository, repository.view() as view:
+        name = view.visible_at(parse(path)).winner.content.refs[:HASH_SIZE]
+        (chunk,) = repository.store.peek([name])
+        stored = bytes(chunk.data)
+    rot(node.data, stored)
+    node.start()
+
+
+def key_with_rule(node: NodeProcess, glob: str, flags: str) -> str:
+    return node.post("/auth/keys", label="limited", rules=[{glob: flags}])["key"]
+
+
+@pytest.mark.parametrize("origin", ["uploaded", "downloaded", "found equal", "pull only"])
+def test_lost_chunks_are_sent_without_a_new_version(
+    node: NodeProcess, ada: Person, origin: str
+) -> None:
+    photo = seeded_bytes(300_000)
+    if origin != "uploaded":
+        node.put("/docs/photo.jpg", photo)
+    if origin in {"uploaded", "found equal"}:
+        ada.write("photo.jpg", photo)
+    if origin == "pull only":
+        ada.options = Options(direction=Direction.PULL)
+    ada.sync()
+    etag = node.request("HEAD", "/files/docs/photo.jpg").headers["etag"]
+    rot(node.data, photo, 200_000)
+    assert unreadable_files(node) == ["/docs/photo.jpg"]
+    assert not ada.sync().problems
+    assert node.read("/docs/photo.jpg") == photo
+    assert node.request("HEAD", "/files/docs/photo.jpg").headers["etag"] == etag
+
+
+@pytest.mark.parametrize("is_listed", [False, True], ids=["known", "yet to be listed"])
+def test_a_lost_list_of_chunks_is_built_again(
+    node: NodeProcess, ada: Person, *, is_listed: bool
+) -> None:
+    film = seeded_bytes(LARGE)
+    ada.write("film.mp4", film)
+    ada.sync()
+    if is_listed:  # the page of changes then needs the list, and fails
+        ada.options = Options(exclude=("a pattern, which makes the folder list everything",))
+    rot_first_reference(node, "/docs/film.mp4")
+    rot(node.data, film)
+    assert unreadable_files(node) == ["/docs/film.mp4"]
+    assert not ada.sync().problems
+    assert node.read("/docs/film.mp4") == film
+
+
+@pytest.mark.parametrize("size", [1000, LARGE])
+@pytest.mark.parametrize("part", ["first reference", "content"])
+def test_a_private_file_is_repaired(
+    node: NodeProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, size: int, part: str
+) -> None:
+    monkeypatch.setattr(forgeries, "RECHECK_DELAY_S", 0)
+    diary, content = PrivateFolderSetup(node, "/diary", tmp_path), seeded_bytes(size)
+    ada, bo = diary.add_device(), diary.add_device()
+    sent = record_calls(monkeypatch, SyncCalls, "commit")
+    (ada.path / "day").write_bytes(content)
+    ada.sync()
+    (request,) = (one for one in sent if one.files)
+    (file,) = request.files
+    if part == "content":
+        rot(node.data, node.request("GET", f"/blobs/{file.chunk_ids[-HASH_SIZE:].hex()}").content)
+    else:
+        rot_first_reference(node, file.path)
+    assert unreadable_files(node) == [file.path]
+    assert not ada.sync().problems
+    assert not bo.sync().problems
+    assert (bo.path / "day").read_bytes() == content
+    assert ada.names == bo.names == ["day"]
+
+
+def test_the_losing_side_of_a_conflict_is_sent_from_its_copy(
+    node: NodeProcess, ada: Person, tmp_path: Path
+) -> None:
+    bo, sides = Person(tmp_path / "bo", node, "/docs", NO_DELETE_LIMIT), []
+    for person in (ada, bo):
+        sides.append(seeded_bytes(1000))
+        person.write("plan", sides[-1])
+    for person in (ada, bo, ada):
+        person.sync()
+    for side in sides:
+        rot(node.data, side)
+    assert unreadable_files(node) == ["/docs/plan"]
+    ada.sync()
+    assert unreadable_files(node) == []
+
+
+def test_a_folder_that_cannot_send_the_last_good_copy_is_not_in_sync(
+    node: NodeProcess, ada: Person
+) -> None:
+    photo = seeded_bytes(1000)
+    node.put("/docs/photo.jpg", photo)
+    ada.token = key_with_rule(node, "/docs{,/**}", "-r--l---")
+    ada.sync()
+    rot(node.data, photo)
+    unreadable_files(node)
+    (problem,) = ada.sync().problems
+    assert (problem.path, "Keep this copy" in problem.message) == ("photo.jpg", True)
+
+
+def test_a_copy_that_has_rotted_in_the_same_place_is_reported_and_gives_its_other_parts(
+    node: NodeProcess, ada: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    photo = seeded_bytes(600_000)
+    ada.write("photo.jpg", photo)
+    ada.sync()
+    rot(node.data, photo)
+    rot(node.data, photo, 590_000)
+    unreadable_files(node)
+    read_range = file_content.read_range
+
+    def read_with_rot(handle, chunk_range, chunking):
+        shifted = chunk_range if chunk_range.start else chunk_range._replace(start=1)
+        return read_range(handle, shifted, chunking)
+
+    monkeypatch.setattr(file_content, "read_range", read_with_rot)
+    assert [problem.path for problem in ada.sync().problems] == ["photo.jpg"]
+    tail = node.request("GET", "/files/docs/photo.jpg", headers={"Range": "bytes=590000-"})
+    assert tail.content == photo[590_000:]
+
+
+def test_an_outdated_copy_is_not_sent(node: NodeProcess, ada: Person) -> None:
+    secret, newer = seeded_bytes(1000), seeded_bytes(1000)
+    ada.write("note", secret)
+    ada.sync()
+    node.put("/docs/note", newer)
+    rot(node.data, newer)
+    rot(node.data, secret)
+    unreadable_files(node)
+    ada.sync()
+    assert node.post("/blobs/check", hashes=[chunk_id(secret).hex()])["have"] == []
+
+
+def test_a_key_learns_nothing_about_damage_that_it_may_not_read(node: NodeProcess) -> None:
+    secret = seeded_bytes(1000)
+    node.put("/hidden/secret", secret)
+    rot(node.data, secret)
+    assert unreadable_files(node) == ["/hidden/secret"]
+    with node.client(key_with_rule(node, "/docs{,/**}", "crudl---")) as limited:
+        assert limited.post("/sync/damaged", json={}).json() == {"paths": [], "next": None}
+        assert "damage" not in limited.post("/sync/diff", json={}).json()
+    assert node.post("/sync/damaged", path="/hidden")["paths"] == ["/hidden/secret"]
+    assert node.post("/sync/damaged", path="/hid")["paths"] == []
+    assert node.post("/sync/diff", include_needed=False)["damage"]
+
+
+def test_folders_refill_a_node_that_has_lost_its_packs(node: NodeProcess, ada: Person) -> None:
+    contents = {"film.mp4": seeded_bytes(LARGE), "a/note": seeded_bytes(1000)}
+    node.put("/first", first := seeded_bytes(100))
+    for path, content in contents.items():
+        ada.write(path, content)
+    ada.sync()
+    node.stop()
+    (pack,) = (node.data / "packs").glob("*.pack")
+    os.truncate(pack, pack.read_bytes().index(first) + len(first))
+    node.start()
+    assert not ada.sync().problems
+    assert {path: node.read(f"/docs/{path}") for path in contents} == contents
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_file_with_one_good_copy_is_served_again_whatever_happens_meanwhile(
+    node: NodeProcess, ada: Person, tmp_path: Path, seed: int
+) -> None:
+    random, bo = Random(seed), Person(tmp_path / "bo", node, "/docs", NO_DELETE_LIMIT)
+    expected: dict[str, bytes] = {}
+    for step in range(25):
+        person = random.choice((ada, bo))
+        action = random.choice(("write", "write", "rot", "rot", "sync", "read", "lose ledger"))
+        if action == "write" or not expected:
+            expected[f"f{step}"] = random.randbytes(random.choice((500, 300_000)))
+            person.write(f"f{step}", expected[f"f{step}"])
+            person.sync()
+        elif action == "rot":
+            content = random.choice(list(expected.values()))
+            rot(node.data, content, 32 * step % (len(content) - 32))
+        elif action == "read":
+            unreadable_files(node)
+        elif action == "lose ledger":
+            person.sync()
+            delete_ledger(person)
+        else:
+            person.sync()
+    unreadable_files(node)
+    for person in (ada, bo, ada):
+        outcome = person.sync()
+    assert not outcome.problems
+    assert {name: node.read(f"/docs/{name}") for name in expected} == expected
