@@ -19,6 +19,7 @@ while it unlocks it, and then reads it again for the checksum with which it dete
 import heapq
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from itertools import filterfalse
 from typing import Final
 
 from msgspec.structs import replace
@@ -154,7 +155,11 @@ class SaveBases:
 
         The evidence would be lost if the client stopped before the server is reachable again.
         """
-        recorded = self._records.all() if paths is None else filter(self._records.get, paths)
+        if paths is None:
+            # Other records gather no evidence. An outdated one is removed by the next save.
+            recorded = [path for path, one in self._records.all().items() if one.awaits_read]
+        else:
+            recorded = [path for path in paths if path in self._records]
         checked = {
             path: self.checked_record(path, self._ledger.synced_state(path)) for path in recorded
         }
@@ -167,7 +172,13 @@ class SaveBases:
         observed = self._select_observed(records)
         self.reads.retain(observed)
         if paths is None:
-            self._store({path: None for path in records if self._has_ended(path, observed)})
+            now_ns = self._clock.now_ns()
+            ended = (
+                path
+                for path, record in records.items()
+                if self._has_expired(record, now_ns, is_observed=path in observed)
+            )
+            self._store(dict.fromkeys(filterfalse(self._has_unsent_save, ended)))
             for path, synced in observed.items():  # the client may have been restarted
                 with suppress(AeorError):
                     if not _is_changed(self._root.fingerprint(path), synced):
@@ -234,10 +245,11 @@ class SaveBases:
         self, path: str, synced: SyncedState, now_ns: int, used_ns: int
     ) -> OpenVersion | None:
         """Describe the synced version, unless no program can have it."""
-        used_ns = used_ns or self.reads.last_use_ns(path, synced, now_ns)
+        read_ns = 0
+        if not used_ns:
+            used_ns, read_ns = self.reads.last_use(path, synced, now_ns)
         if not used_ns:
             return None
-        read_ns = self.reads.last_read_ns(path, synced)
         record = OpenVersion(
             synced.base,
             synced.content,
@@ -259,19 +271,15 @@ class SaveBases:
         latest = heapq.nlargest(MAX_WATCHED_FILES, unread, key=lambda at: records[at].used_ns)
         return self._ledger.synced_states(latest)
 
-    def _has_ended(self, path: str, observed: Mapping[str, SyncedState]) -> bool:
-        """Whether no future save needs a record, and no unsent one does."""
-        record, now_ns = self._records.get(path), self._clock.now_ns()
-        if record is None:
-            return False
-        age_ns = now_ns - (record.replaced_ns or record.used_ns)
-        is_old = age_ns > _MAX_RECORD_AGE_NS and path not in observed
-        if not (is_old or self.is_closed_by_restart(record, now_ns)):
-            return False
+    def _has_expired(self, record: OpenVersion, now_ns: int, *, is_observed: bool) -> bool:
+        is_old = now_ns - (record.replaced_ns or record.used_ns) > _MAX_RECORD_AGE_NS
+        return (is_old and not is_observed) or self.is_closed_by_restart(record, now_ns)
+
+    def _has_unsent_save(self, path: str) -> bool:
         synced = self._ledger.synced_state(path)
         with suppress(AeorError):
-            return synced is None or not _is_changed(self._root.fingerprint(path), synced)
-        return False
+            return synced is not None and _is_changed(self._root.fingerprint(path), synced)
+        return True
 
     def _waits_for_reader(self, path: str) -> bool:
         now = self._clock.monotonic()

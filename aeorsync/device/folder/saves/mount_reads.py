@@ -103,16 +103,14 @@ class MountReads:
         """Whether a read of this path decides what its next save is based on."""
         return path in self._read_versions
 
-    def last_use_ns(self, path: str, synced: SyncedState, now_ns: int) -> int:
-        # An online-only file has no ctime, and a local one may have been saved here.
-        if used_ns := max(self.last_read_ns(path, synced), synced.fingerprint.ctime_ns):
-            return used_ns
-        # It was read under another path, or before the mount was started.
-        return now_ns if self.is_cached(synced.content) else 0
-
-    def last_read_ns(self, path: str, synced: SyncedState) -> int:  # noqa: ARG002
+    def last_use(self, path: str, synced: SyncedState, now_ns: int) -> tuple[int, int]:
         last_read = self._last_reads.get(path)
-        return 0 if last_read is None else last_read.time_ns
+        read_ns = 0 if last_read is None else last_read.time_ns
+        # An online-only file has no ctime, and a local one may have been saved here.
+        used_ns = max(read_ns, synced.fingerprint.ctime_ns)
+        if not used_ns and self.is_cached(synced.content):
+            used_ns = now_ns  # it was read under another path, or before the mount was started
+        return used_ns, read_ns
 
     def is_open(self, path: str) -> bool:
         return path in self.open_paths()

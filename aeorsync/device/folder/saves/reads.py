@@ -34,11 +34,11 @@ _PROBE_MTIME_NS: Final = 1_000_000_000 * 1_000_000_000
 class ReadEvidence(Protocol):
     """Evidence of what programs have done with the files of a folder. Blocking."""
 
-    def last_use_ns(self, path: str, synced: SyncedState, now_ns: int) -> int:
-        """Return when a program may last have read or written the synced version, or 0."""
+    def last_use(self, path: str, synced: SyncedState, now_ns: int) -> tuple[int, int]:
+        """Return when a program may last have used the synced version, and when one has read it.
 
-    def last_read_ns(self, path: str, synced: SyncedState) -> int:
-        """Return when a program has certainly read the synced version, or 0."""
+        Both are in nanoseconds, or 0 for never. A write is a use too, but only a read is certain.
+        """
 
     def is_open(self, path: str) -> bool:
         """Whether a program is known to have a file open, even if only for reading."""
@@ -74,25 +74,21 @@ class DiskReads:
 
     def __init__(self, root: SafeRoot) -> None:
         self._root = root
+        self._prefix = f"{root.path}/"
         # By inode, each with the number of reads that this client has caused.
         self._watches: dict[int, tuple[AccessWatch, int]] = {}
         self._has_watches = True  # until the system refuses one
         self._polled: dict[str, SyncedState] = {}
         self._read_inodes = set[int]()  # a watch forgets a read once it has reported it
 
-    def last_use_ns(self, path: str, synced: SyncedState, now_ns: int) -> int:
+    def last_use(self, path: str, synced: SyncedState, now_ns: int) -> tuple[int, int]:
         if not self._records_reads:
-            return now_ns
+            return now_ns, 0
         metadata = self._stat(path)
         if metadata is None or _is_unread(metadata, synced):
-            return 0
-        return max(metadata.st_atime_ns, metadata.st_ctime_ns)
-
-    def last_read_ns(self, path: str, synced: SyncedState) -> int:
-        metadata = self._stat(path)
-        if metadata is None or metadata.st_atime_ns <= synced.fingerprint.mtime_ns:
-            return 0
-        return metadata.st_atime_ns if self._records_reads else 0
+            return 0, 0
+        read_ns = metadata.st_atime_ns if metadata.st_atime_ns > synced.fingerprint.mtime_ns else 0
+        return max(read_ns, metadata.st_ctime_ns), read_ns
 
     def is_open(self, path: str) -> bool:
         with (
@@ -155,7 +151,7 @@ class DiskReads:
         polled = self._polled
         for path, synced in list(polled.items()):
             with suppress(OSError):
-                metadata = files.stat(self._root.path / path)  # this keeps no disk busy
+                metadata = files.stat(self._prefix + path)  # this keeps no disk busy
                 inode = synced.fingerprint.inode
                 if local.inode(metadata) == inode and not _is_unread(metadata, synced):
                     self._read_inodes.add(inode)
@@ -174,6 +170,8 @@ class DiskReads:
         self._watches[local.inode(watch.stat())] = watch, watch.count_reads()
 
     def _stat(self, path: str) -> os.stat_result | None:
+        with suppress(OSError):  # this is much faster, and only times are taken from it
+            return files.stat(self._prefix + path)
         with suppress(AeorError), self._root.open_parent(path) as (folder, name):
             return folder.stat(name)
         return None

@@ -45,7 +45,7 @@ from aeorsync.core.times import NS_PER_S
 from aeorsync.device.folder.disk.file_content import hash_file
 from aeorsync.device.folder.ledger.journal import OpenVersion, PastVersion
 from aeorsync.device.folder.ledger.ledger import Ledger
-from aeorsync.device.folder.model.local import Fingerprint, SyncedState
+from aeorsync.device.folder.model.local import SyncedState
 from aeorsync.device.folder.model.steps import Plan, Upload
 from aeorsync.device.folder.pair import SyncPair
 from aeorsync.device.folder.saves.git_writes import is_written_by_git
@@ -66,8 +66,7 @@ def find_doubtful_saves(ledger: Ledger, uploads: list[Upload]) -> frozenset[str]
     return frozenset(
         upload.path
         for upload in uploads
-        if (has_records and upload.path in records)
-        or (upload.synced and _is_backdated(upload.fingerprint, upload.synced.fingerprint))
+        if (has_records and upload.path in records) or _is_backdated(upload)
     )
 
 
@@ -108,8 +107,11 @@ def _is_edit(upload: Upload, synced: SyncedState) -> bool:
     return upload.is_unread if upload.content is None else upload.content.hash != synced.content
 
 
-def _is_backdated(saved: Fingerprint, replaced: Fingerprint) -> bool:
-    """Whether a file is dated before both the date and the arrival of the one that it replaces."""
+def _is_backdated(upload: Upload) -> bool:
+    """Whether an edit is dated before both the date and the arrival of the synced version."""
+    if upload.synced is None or not _is_edit(upload, upload.synced):
+        return False
+    saved, replaced = upload.fingerprint, upload.synced.fingerprint
     if saved.ctime_ns < replaced.ctime_ns:
         return False  # the clock was set back
     arrived_ns = replaced.ctime_ns or saved.ctime_ns - _SAVE_DURATION_NS  # if it was online-only
@@ -161,7 +163,7 @@ class _Save:
             is_stale = _is_stale(record, match)
         if not is_stale:
             origin = None
-            is_stale = _is_backdated(upload.fingerprint, self._synced.fingerprint)
+            is_stale = _is_backdated(upload)
         if not is_stale or self._is_deliberate():
             return upload
         stale = replace(upload, base="", edited_from=b"", is_conflict=True)
@@ -175,7 +177,8 @@ class _Save:
         """Return the path's record, unless the save cannot come from one of its versions."""
         bases, saved = self._pair.save_bases, self._upload.fingerprint
         record = bases.checked_record(self.path, self._synced)
-        if record is None:
+        if record is None or (saved.size > MAX_TEXT_SIZE and not record.awaits_read):
+            bases.record_save(self.path, None)
             return None
         is_appended = self._is_appended(record)
         if is_appended and not record.is_read:
