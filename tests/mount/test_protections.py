@@ -238,6 +238,9 @@ def test_a_mount_syncs_after_its_home_directory_is_copied(
     subprocess.run(["cp", option, tmp_path / "old disk", top.parent], check=True)
     place.mount.start()
     (top / "today").write_bytes(b"6")
+    if option == "-r":  # nothing shows that the file was not put back, so its owner decides
+        wait_until(lambda: "release --withheld" in str(place.mount.read_status()["problems"]))
+        (top / "d/deleted").unlink()
     assert place.mount.await_in_sync()["state"] == "in-sync"
     expected = {"online": b"1", "d/pinned": b"2", "d/changed": b"elsewhere"}
     assert place.remote_files() == files_in(top) == {**expected, "unsent": b"5", "today": b"6"}

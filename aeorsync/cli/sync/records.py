@@ -52,8 +52,9 @@ def forget_folder(text: str | None, *, as_json: bool) -> None:
         f"forgot {_format_sync_pair(stored)}\n"
         "All local and remote files are unchanged, and the server may not have all local\n"
         "ones. If the two are synced again, they are compared from scratch. A file that\n"
-        "differs becomes a conflict, unless the server keeps it as an older version. A\n"
-        "file that only one side has deleted waits for your decision."
+        "differs becomes a conflict, unless the server recognizes it as an older version,\n"
+        "which it cannot in a private folder. A file that only one side has deleted waits\n"
+        "for your decision."
     )
     if is_watched:
         print(  # noqa: T201

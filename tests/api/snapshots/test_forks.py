@@ -255,15 +255,15 @@ def test_a_write_in_a_fork_with_an_empty_base_conflicts_with_the_inherited_file(
     assert sides(call, "/c.txt") == expected
 
 
-@pytest.mark.parametrize("is_resolved_later", [False, True])
-def test_a_write_in_a_fork_that_has_seen_the_inherited_file_replaces_it(
-    call: NodeClient, *, is_resolved_later: bool
+@pytest.mark.parametrize("is_inherited_file_hidden", [False, True])
+def test_a_write_in_a_fork_replaces_the_inherited_file_only_if_it_has_read_it(
+    call: NodeClient, *, is_inherited_file_hidden: bool
 ) -> None:
-    if is_resolved_later:
+    if is_inherited_file_hidden:
         call.json("PUT", "/files/c.txt?fork=f", content=b"x", headers={"X-AeorSync-Base": '""'})
     write_in_fork(call, "PUT", call("GET", "/files/c.txt?fork=f").headers["etag"])
     call.json("POST", "/versions/forks/f/promote")
-    assert sides(call, "/c.txt") == [b"mine"]
+    assert sides(call, "/c.txt") == ([b"mine", b"c"] if is_inherited_file_hidden else [b"mine"])
 
 
 def test_promoting_a_conflict_does_not_bring_back_an_inherited_file_that_was_edited(

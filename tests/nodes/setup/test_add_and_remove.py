@@ -159,6 +159,7 @@ def test_a_home_from_another_computer_is_connected_and_gives_nothing_away(
     shutil.rmtree(trip.with_name("Photos"))
     if role == "edit":
         new.run("sync", "release", "--withheld", str(trip / "diary"))
+        new.run("sync", "release", "--delete-withheld", str(trip / "gone.txt"))
         new.run("sync", "--all")
         assert server.read("/Trip/diary/secret.txt") == b"secret"
         assert (trip / "edited.txt").read_text() == "edited"
