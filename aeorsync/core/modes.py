@@ -45,10 +45,14 @@ def add_read_bits(mode: int, opened: int) -> int:
     return mode | opened | (opened >> 2 if mode & stat.S_IXUSR else 0)
 
 
-def carry_over_change(before: int, after: int, other: int) -> int:
-    """Return the closed bits ``other``, with the change from ``before`` to ``after`` applied."""
-    changed = before ^ after
-    return (other & ~changed) | (after & changed)
+def merge_restrictions(ancestor: int, one: int, other: int) -> int:
+    """Return the closed bits of two concurrent versions, given those of their ancestor.
+
+    If both have changed the bits, the restrictions of both apply.
+    """
+    if one == ancestor:
+        return other
+    return one if other == ancestor else one | other
 
 
 def has_mode_mark(stored_type: str) -> bool:

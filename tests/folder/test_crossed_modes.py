@@ -159,3 +159,46 @@ def test_a_reader_who_has_changed_the_mode_still_gets_the_edit(a, b):
     cross(a, b, 0o755, "edit")
     sync(b, a)
     assert a.read("f") == "edited"
+
+
+@ORDERS
+@pytest.mark.parametrize("nodes", [1, 2])
+def test_a_chmod_does_not_open_an_edit_that_was_restricted(
+    a, b, hosts: Callable[..., Host], loop: asyncio.Runner, first, nodes
+):
+    def replicate() -> None:
+        for asker, server in [(a.host, b.host), (b.host, a.host)] * 2 if nodes > 1 else []:
+            loop.run(pull(asker, server))
+
+    if nodes > 1:
+        b.host = hosts(2, wall=a.host.wall)
+    create(a, 0o640)
+    replicate()
+    b.sync()
+    cross(a, b, 0o644, "edit")
+    (b.path / "f").chmod(0o600)
+    sync(a, b) if first == "chmod" else sync(b, a)
+    replicate()
+    sync(a, b)
+    assert_settled(0o600, "edit", a, b)
+
+
+def test_lifting_the_umask_does_not_open_an_edit_that_was_restricted(a, b):
+    create(b, 0o644)
+    os.umask(0o077)
+    a.sync()
+    os.umask(0o022)
+    cross(a, b, 0o644, "edit")
+    (b.path / "f").chmod(0o600)
+    sync(b, a, b)
+    assert_settled(0o600, "edit", a, b)
+
+
+@ORDERS
+def test_a_new_execute_bit_does_not_close_an_edit_that_was_opened(a, b, first):
+    create(a, 0o600)
+    b.sync()
+    cross(a, b, 0o700, "edit")
+    (b.path / "f").chmod(0o644)
+    sync(a, b, a) if first == "chmod" else sync(b, a, b)
+    assert_settled(0o755, "edit", a, b)

@@ -4,13 +4,14 @@ import asyncio
 import random
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, Never
 
 import pytest
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.device.folder.guard import holds
 from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.deletion_order import DeletionOrder, WaitingDeletions
 from aeorsync.device.folder.model.events import ProblemReason, Side
 from aeorsync.device.folder.pair import ScanScope
 from aeorsync.device.folder.stages import waiting_deletions
@@ -300,3 +301,15 @@ def test_after_each_commit_the_server_has_every_document_in_some_version(
     gate.refuse()
     assert not a.sync().problems
     assert gate.names == set(documents.values())
+
+
+def test_a_commit_examines_only_the_groups_of_its_own_deletions() -> None:
+    class Unexamined(frozenset[str]):
+        def __iter__(self) -> Never:
+            raise AssertionError
+
+    own = WaitingDeletions(frozenset(["old"]), frozenset(["new"]))
+    other = WaitingDeletions(frozenset(["other"]), Unexamined())
+    order = DeletionOrder({"old": own, "other": other})
+    assert order.postpone_among({"old", "unknown"}, set()) == {"old"}
+    assert order.postpone_among({"old"}, {"new"}) == set()

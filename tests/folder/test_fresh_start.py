@@ -18,8 +18,10 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.private.layout import MARKER_CONTENT
 from aeorsync.core.times import DAY_S
+from aeorsync.core.versions import Kind
 from aeorsync.device.folder.guard import holds
 from aeorsync.device.folder.guard.holds import MassDeletionError
+from aeorsync.device.folder.ledger import withheld_paths
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.local_checks.last_synced import write_last_synced
 from aeorsync.device.folder.model.events import Noted, Outcome, ProblemReason, Side
@@ -682,3 +684,18 @@ def test_a_copy_of_a_folder_that_was_itself_moved_is_not_deleted_unasked(
         a.root_request("PUT", f"/files{a.remote}/next", content=b"next")
     assert withheld(a.sync(DEFAULT)) == ["x", "y"]
     assert {"x", "y"} <= {*a.names}
+
+
+@pytest.mark.parametrize("is_withheld_first", [True, False])
+def test_uploading_leftovers_spares_one_that_may_have_other_readers(
+    tmp_path: Path, *, is_withheld_first: bool
+) -> None:
+    fingerprints = dict.fromkeys(["plain", "private"], Fingerprint(Kind.FILE))
+    with Ledger(tmp_path / "ledger") as ledger:
+        withheld_paths.add_suspects(ledger, fingerprints)
+        if is_withheld_first:
+            withheld_paths.add_leftovers(ledger, fingerprints)
+        withheld_paths.add_left_behind(ledger, ["private"])
+        withheld_paths.add_leftovers(ledger, {"plain": fingerprints["plain"]})
+        leftover_answers.upload_leftovers(ledger)
+        assert list(ledger.journal.withheld.all()) == ["private"]

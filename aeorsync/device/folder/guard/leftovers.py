@@ -225,7 +225,10 @@ class LeftoverFinder:
         return copies
 
     def _withhold_converted(self, deleted: dict[str, DeletedPath]) -> set[str]:
-        """Withhold and return the rest of folders that became private. ``deleted`` loses it."""
+        """Withhold files in folders that became private, and remove them from ``deleted``.
+
+        Return the outermost withheld paths.
+        """
         roots = {path: item.private_root for path, item in deleted.items() if item.private_root}
         directories = {self._context.scope.relative(root) or "" for root in roots.values()}
         for path in roots:
@@ -341,6 +344,8 @@ def require_history(reply: TrashReply) -> None:
 
 def may_lack_deletions(ledger: Ledger, reply: TrashReply) -> bool:
     """Whether neither the ledger nor the server knows all deletions in the folder. Blocking."""
+    # None means that there is no fresh start. A time means that the ledger had synced the folder
+    # until then. Only 0 means that it has no record to rely on.
     if ledger.journal.fresh_start != 0:
         return False
     return reply.is_lagging or ledger.items.folder_created_ms() < reply.forgotten_before

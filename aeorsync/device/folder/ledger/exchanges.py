@@ -18,5 +18,5 @@ _CODEC: Final = json_codec(list[PlannedRename])
 
 
 def unfinished_exchanges(journal: Journal) -> PathRecords[list[PlannedRename]]:
-    """Return the renames of each exchange, by the third name that it uses on the server."""
+    """Return the renames of each exchange, by the temporary name that it uses on the server."""
     return PathRecords(journal.record_cache, "exchange", _CODEC)

@@ -10,7 +10,8 @@ A record covers everything at and below its path that has no synced state. It ha
     the folder that it came from did not upload it     `siblings.handover`     yes
     it may have been deleted on the server             `guard.leftovers`       no
 
-The first cause stays, even if another one applies later.
+The first cause stays, even if another one applies later. Only a leftover can still become
+`left_behind`, because one answer uploads all other leftovers.
 
 `Journal.leftovers` lists each entry of the last kind, so that the user can delete exactly these.
 A listed entry that is not withheld yet is a *suspect*: the ledger knew that the server had deleted
@@ -52,9 +53,11 @@ def add_found(ledger: Ledger, paths: Collection[str]) -> None:
 
 def add_left_behind(ledger: Ledger, paths: Iterable[str]) -> None:
     """Withhold paths whose place on the server may have other readers now."""
+    journal, paths = ledger.journal, set(paths)
     with ledger.transaction():
         added = add_missing(ledger, paths)
-        ledger.journal.left_behind.update(dict.fromkeys(added, True))
+        added.update(path for path in paths - added if path in journal.leftovers)
+        journal.left_behind.update(dict.fromkeys(added, True))
 
 
 def add_suspects(ledger: Ledger, fingerprints: Mapping[str, Fingerprint]) -> None:
@@ -90,11 +93,8 @@ def find_leftovers(ledger: Ledger) -> list[str]:
 def find_plain_leftovers(ledger: Ledger) -> list[str]:
     """Return the paths that are withheld only because they may have been deleted."""
     journal = ledger.journal
-    return [
-        path
-        for path in journal.withheld.all()
-        if path in journal.leftovers and path not in journal.found_in_shares
-    ]
+    exposed = journal.left_behind.all().keys() | journal.found_in_shares.all().keys()
+    return [path for path in journal.withheld.all().keys() - exposed if path in journal.leftovers]
 
 
 def remove(ledger: Ledger, paths: Iterable[str]) -> None:

@@ -23,25 +23,27 @@ class DeletionOrder(msgspec.Struct):
     """Decides which deletions may be in a commit.
 
     Attributes:
+        groups_by_path: The group of each deletion.
         exempt: The deletions that never wait.
         unreadable_siblings: The synced folders that could not be searched for the deleted files.
         former_states: The synced states of renamed and edited files, by their new paths.
-        settled: The paths that need no commit any more, because they were sent or are excluded.
+        sent_or_excluded: The paths that need no commit any more.
         postponed: The deletions that were kept out of a commit.
     """
 
-    groups: list[WaitingDeletions] = []
+    groups_by_path: dict[str, WaitingDeletions] = {}
     exempt: set[str] = set()
     unreadable_siblings: set[str] = set()
     former_states: dict[str, SyncedState] = {}
-    settled: set[str] = set()
+    sent_or_excluded: set[str] = set()
     postponed: set[str] = set()
 
     def postpone_among(self, deletions: AbstractSet[str], uploads: AbstractSet[str]) -> set[str]:
         """Return the ``deletions`` that must not be in a commit with these ``uploads``."""
         waiting = set[str]()
-        for group in self.groups:
-            unsent = (path for path in group.new_files if path not in self.settled)
+        groups = self.groups_by_path
+        for group in {groups[path] for path in deletions if path in groups}:
+            unsent = (path for path in group.new_files if path not in self.sent_or_excluded)
             may_be_elsewhere = bool(self.unreadable_siblings) and not group.is_move
             if may_be_elsewhere or not all(path in uploads for path in unsent):
                 waiting |= group.paths & deletions

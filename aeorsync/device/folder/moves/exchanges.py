@@ -1,7 +1,7 @@
 """Sends the renames of items that exchange their names.
 
 1. The exchange is recorded in the ledger.
-2. Its first item moves to a third name.
+2. Its first item moves to a temporary name.
 3. The other items move, each to the name that has just become free.
 4. The first item moves to its new name, and the record is removed.
 
@@ -36,37 +36,37 @@ async def send_exchange(
     ``sent`` collects the old paths of the renames that were made.
     """
     first = renames[0]
-    aside, records = _third_name(first), unfinished_exchanges(context.ledger.journal)
-    await blocking.run(records.update, {aside: renames})
-    if await send(first.source, first.created, aside, sent):
+    temporary, records = _temporary_name(first), unfinished_exchanges(context.ledger.journal)
+    await blocking.run(records.update, {temporary: renames})
+    if await send(first.source, first.created, temporary, sent):
         sent.add(first.source)
         if not await _complete(context, renames, send, sent):
             return
-    await blocking.run(records.remove, [aside])
+    await blocking.run(records.remove, [temporary])
 
 
 async def resume_exchanges(context: PassContext, send: SendRename) -> bool:
     """Continue the recorded exchanges. Return whether one has ended by a rename."""
     records, has_renamed = unfinished_exchanges(context.ledger.journal), False
-    for aside, renames in (await blocking.run(records.all)).items():
+    for temporary, renames in (await blocking.run(records.all)).items():
         first, *others = renames
-        identities = {aside: first.created} | {one.source: one.created for one in others}
+        identities = {temporary: first.created} | {one.source: one.created for one in others}
         found = await _locate(context, identities)
-        path, created = found.get(aside, ("", 0))
-        if local.name(path) == local.name(aside):
+        path, created = found.get(temporary, ("", 0))
+        if local.name(path) == local.name(temporary):
             moved = {source for source, (now, _) in found.items() if now != source}
-            if path == aside:
+            if path == temporary:
                 has_ended = await _complete(context, renames, send, moved | {first.source})
             else:  # its directory has moved, so the recorded paths are outdated
                 has_ended = await _give_numbered_name(path, created, first, send)
             if not has_ended:
                 continue
             has_renamed = True
-        await blocking.run(records.remove, [aside])
+        await blocking.run(records.remove, [temporary])
     return has_renamed
 
 
-def _third_name(rename: PlannedRename) -> str:
+def _temporary_name(rename: PlannedRename) -> str:
     """Return a path that was never used, so that the item keeps its identity there."""
     return f"{rename.source} (moving {rename.created:x})"
 
@@ -74,18 +74,31 @@ def _third_name(rename: PlannedRename) -> str:
 async def _complete(
     context: PassContext, renames: list[PlannedRename], send: SendRename, sent: set[str]
 ) -> bool:
-    """Make the renames that follow the one to the third name. Return whether it is free again."""
+    """Finish or undo a begun exchange. Return whether its temporary name is free again."""
+    is_sent = await _send_rest(renames, send, sent)
+    return is_sent or await _undo(context, renames, send, sent)
+
+
+async def _send_rest(renames: list[PlannedRename], send: SendRename, sent: set[str]) -> bool:
+    """Send the remaining renames. Return whether the first item has its new name."""
     first, *others = renames
-    aside = _third_name(first)
     for source, created, target, after in others:
         if source not in sent and after in sent and await send(source, created, target, sent):
             sent.add(source)
     awaited = first.target
     if first.after == first.source:  # it moves into the item that takes its name
         awaited = next((one.source for one in others if one.target == first.source), "")
-    if awaited in sent and await send(aside, first.created, first.target, sent):
-        return True
+    return awaited in sent and await send(
+        _temporary_name(first), first.created, first.target, sent
+    )
 
+
+async def _undo(
+    context: PassContext, renames: list[PlannedRename], send: SendRename, sent: set[str]
+) -> bool:
+    """Take back the sent renames. Return whether the first item has left its temporary name."""
+    first, *others = renames
+    temporary = _temporary_name(first)
     made = [one for one in others if one.source in sent]
     found = await _locate(context, {one.source: one.created for one in made})
     for source, _, target, _ in reversed(made):
@@ -93,15 +106,15 @@ async def _complete(
         if path == target and await send(target, created, source, ()):
             sent.remove(source)
     sent.remove(first.source)
-    if await send(aside, first.created, first.source, sent):
+    if await send(temporary, first.created, first.source, sent):
         return True
-    return await _give_numbered_name(aside, first.created, first, send)
+    return await _give_numbered_name(temporary, first.created, first, send)
 
 
 async def _give_numbered_name(
     path: str, created: int, rename: PlannedRename, send: SendRename
 ) -> bool:
-    """Replace an item's third name with its new name and a number. Return whether that worked."""
+    """Give an item its new name with a number. Return whether that worked."""
     refused: set[str] = set()
     while len(refused) < _MAX_NUMBERED_NAMES:
         name = next_numbered_name(local.name(rename.target), refused)

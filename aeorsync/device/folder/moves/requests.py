@@ -3,7 +3,7 @@
 The server then also moves what this folder lacks: deselected, undownloaded and newer contents. If
 it refuses, the plan uploads and deletes the files one by one.
 
-Items that exchange their names go through a third name (`exchanges`).
+Items that exchange their names go through a temporary name (`exchanges`).
 """
 
 from collections import defaultdict

@@ -12,12 +12,12 @@ deletion see `plan.mode_changes`.
 from msgspec.structs import replace
 
 from aeorsync.core.dicts import without_none
-from aeorsync.core.modes import carry_over_change, missing_read_bits
+from aeorsync.core.modes import merge_restrictions, missing_read_bits
 from aeorsync.device.folder.context import PassContext
 from aeorsync.device.folder.disk.file_content import read_modes
 from aeorsync.device.folder.model import remote
 from aeorsync.device.folder.model.local import Fingerprint, LocalChange, LocalChanges, SyncedState
-from aeorsync.device.folder.model.permissions import Permissions, gained_read_bits
+from aeorsync.device.folder.model.permissions import Permissions, after_upload, gained_read_bits
 from aeorsync.device.folder.model.remote import PendingChanges, RemoteState
 from aeorsync.device.folder.model.waits import subtree_test
 from aeorsync.device.folder.observe.unseen import VersionStatus
@@ -74,8 +74,8 @@ async def _set_remote_mode(
     if now.executable != synced.fingerprint.executable:
         wanted = replace(wanted, executable=now.executable)
     if synced.permissions and synced.permissions.local is not None:
-        local_bits = missing_read_bits(mode)
-        closed = carry_over_change(synced.permissions.local, local_bits, reported.closed)
+        changed = after_upload(synced.permissions, mode)
+        closed = merge_restrictions(synced.permissions.shared, changed.shared, reported.closed)
         wanted = replace(wanted, closed=closed)
     if wanted == reported:
         return False

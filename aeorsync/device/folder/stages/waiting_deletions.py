@@ -121,6 +121,7 @@ class _DeletionTracker:
         self._uploading = paths_of(pair.transfers.uploads)
         self._queued = list(islice(pair.queued_paths(), _MAX_EXAMINED_PATHS))
         self._known_problems: set[str] = set()
+        self._groups: list[WaitingDeletions] = []
 
     def prepare(
         self, deleted: set[str], changes: LocalChanges, skipped: Iterable[Problem]
@@ -147,21 +148,22 @@ class _DeletionTracker:
         }
         found_now |= self._find_on_their_way(unexplained)
 
-        self._order.groups = self._update_stored(deleted, new_files, found_now)
-        deleted = deleted.difference(*(group.paths for group in self._order.groups))
-        self._order.groups += (
+        self._groups = self._update_stored(deleted, new_files, found_now)
+        deleted = deleted.difference(*(group.paths for group in self._groups))
+        self._groups += (
             WaitingDeletions(frozenset([source]), frozenset([moves[source]]), is_move=True)
             for source in deleted & moves.keys()
         )
-        self._order.groups += self._group_by_kind(deleted - moves.keys(), unexplained, found_now)
+        self._groups += self._group_by_kind(deleted - moves.keys(), unexplained, found_now)
+        self._order.groups_by_path = {path: one for one in self._groups for path in one.paths}
 
     def finish(self) -> None:
         """Store the deletions that still wait, and report the held ones. Blocking."""
         waiting, held, stuck = list[WaitingDeletions](), set[str](), self._find_stuck()
-        for group in self._order.groups:
+        for group in self._groups:
             paths, new_files = (
-                group.paths - self._order.settled,
-                group.new_files - self._order.settled,
+                group.paths - self._order.sent_or_excluded,
+                group.new_files - self._order.sent_or_excluded,
             )
             is_postponed = not paths.isdisjoint(self._order.postponed)
             may_hold = is_postponed and not group.is_move
@@ -180,7 +182,10 @@ class _DeletionTracker:
     def _update_stored(
         self, deleted: Collection[str], new_files: Collection[str], found_now: AbstractSet[str]
     ) -> list[WaitingDeletions]:
-        """Return the groups of earlier passes. Any new file may succeed one that is gone."""
+        """Return the groups of earlier passes.
+
+        If a group's new file is gone, its deletions wait for all new files of this pass.
+        """
         groups, backlog = list[WaitingDeletions](), self._find_backlog()
         open_paths, open_files = set[str](), set(found_now)
         for group in self._pair.waiting_deletions:
@@ -296,7 +301,7 @@ class _DeletionTracker:
         }
         return {
             path
-            for group in self._order.groups
+            for group in self._groups
             for path in group.new_files
             if local.is_within(path, lasting)
             or (path not in planned and local.is_within(path, known))

@@ -88,7 +88,7 @@ class BatchReader:
             self._context.report_problems(key_files)
             excluded = [key_file.path for key_file in key_files]
             batch = batch.without(*excluded)
-            self._context.deletion_order.settled.update(excluded)
+            self._context.deletion_order.sent_or_excluded.update(excluded)
             batch = without_failed(self._context, batch, in_memory.failed)
             batch = batch.with_contents(in_memory.contents)
         if (lender := self._context.lender) is not None:

@@ -193,7 +193,7 @@ class _Push:
             if self._denied:
                 await blocking.run(self._undo_local_deletions, self._denied)
             if self._large.unchanged:
-                self._context.deletion_order.settled.update(self._large.unchanged)
+                self._context.deletion_order.sent_or_excluded.update(self._large.unchanged)
                 await blocking.run(self._context.record_scanned_as_synced, self._large.unchanged)
 
     def _split_into_batches(self) -> Iterator[CommitBatch]:
@@ -362,7 +362,7 @@ class _Push:
                 self._context.request_sizer.record_request(size, began)
                 self._context.stats.bytes_sent += size
                 self._update_cursor(reply)
-                self._context.deletion_order.settled.update(paths)
+                self._context.deletion_order.sent_or_excluded.update(paths)
                 await self._wait_until_recorded()
                 self._expectations.update(reply)
                 if stated:
@@ -448,7 +448,7 @@ class _Push:
         if not batch.deletes:
             return batch
         order = self._context.deletion_order
-        order.settled.update(self._large.unchanged)
+        order.sent_or_excluded.update(self._large.unchanged)
         waiting = order.postpone_among(paths_of(batch.deletes), paths_of(batch.uploads))
         self._non_empty_folders |= ancestor_folders(waiting)
         return self._without_non_empty_folders(batch.without(*waiting))

@@ -21,7 +21,7 @@ from aeorsync.node.storage.tree.views import is_system_key
 
 
 def apply_crossed_modes(draft: Draft) -> None:
-    """Settle each path at which the current operation leaves a chmod beside one other version."""
+    """Resolve each path at which the current operation leaves a chmod beside one other version."""
     pairs = [(key, entry) for key, entry in draft.edited_entries if len(entry.versions) == 2]  # noqa: PLR2004
     for key, entry in pairs:
         one, other = entry.versions
@@ -34,6 +34,7 @@ def apply_crossed_modes(draft: Draft) -> None:
 
 def _apply_chmod(draft: Draft, path: TreePath, chmod: Version, survivor: Version) -> bool:
     """Replace both versions if the first is a chmod, and return whether that was done."""
+    # A version whose base is its own content changed only metadata.
     if chmod.deleted or chmod.base != chmod.content.hash or survivor.node != draft.node:
         return False
     if not survivor.deleted and survivor.content.hash == chmod.content.hash:
@@ -44,7 +45,7 @@ def _apply_chmod(draft: Draft, path: TreePath, chmod: Version, survivor: Version
     ancestor = _find_ancestor(draft, path, chmod, survivor)
     if ancestor is None or not _differs_only_in_mode(chmod, ancestor):
         return False
-    closed = modes.carry_over_change(
+    closed = modes.merge_restrictions(
         ancestor.restricted_read_bits, chmod.restricted_read_bits, survivor.restricted_read_bits
     )
     stored_type = modes.restrict_read_bits(survivor.media_type, closed)
