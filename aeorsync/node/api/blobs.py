@@ -332,7 +332,7 @@ async def download_by_hash(call: Call) -> Response:
 
 def _may_exist_in_cluster(node: Node, name: bytes) -> bool:
     repository = node.repository
-    is_elsewhere = repository.placement.is_limited
+    is_elsewhere = repository.placement.may_lack_chunks
     return (
         is_elsewhere
         or repository.lost_chunks.is_lost(name)

@@ -31,6 +31,7 @@ from aeorsync.runtime.log import get_logger
 _POLL_S: Final = 5.0
 _MAX_PAUSE_S: Final = 600.0
 _MAX_BYTES_PER_RUN: Final = 256 << 20
+_MAX_CHUNKS_PER_RUN: Final = 20_000
 _WANTED_FILE: Final = "wanted"
 _CHUNK_SUFFIX: Final = ".chunk"
 
@@ -61,16 +62,26 @@ class BackupRepair:
 
     async def repair(self) -> None:
         """Copy the lost chunks that the backup has."""
+        # A repaired list of chunks may reveal further lost ones, so look again after each pass.
         while (wanted := await blocking.run(self._find_wanted)) and self._state is not None:
+            await self._copy_chunks(self._state.destination, list(wanted))
+
+    async def _copy_chunks(self, destination: str, wanted: list[bytes]) -> None:
+        """Make one pass over the wanted chunks, in as many runs of the child as that takes."""
+        start = 0
+        while names := wanted[start : start + _MAX_CHUNKS_PER_RUN]:
             with TemporaryDirectory(prefix="aeorsync-") as scratch:
                 folder = Path(scratch)
-                await blocking.run((folder / _WANTED_FILE).write_bytes, b"".join(wanted))
-                await run_child(__name__, self._state.destination, scratch)
-                count = await blocking.run(_store_chunks, self._node.repository, folder)
-            if count:
-                log.info("lost chunks were copied from the backup", count=count)
+                await blocking.run((folder / _WANTED_FILE).write_bytes, b"".join(names))
+                await run_child(__name__, destination, scratch)
+                copied = await blocking.run(_store_chunks, self._node.repository, folder)
+            if copied:
+                log.info("lost chunks were copied from the backup", count=len(copied))
+                # The child reads in order, and may have stopped after the last one that it wrote.
+                start += 1 + max(at for at, name in enumerate(names) if name in copied)
             else:
-                self._not_in_backup |= wanted
+                self._not_in_backup.update(names)
+                start += len(names)
 
     def _find_wanted(self) -> set[bytes]:
         """Return the lost chunks that the backup may have. Blocking."""
@@ -93,14 +104,14 @@ class BackupRepair:
         return repository.missing_chunks(lost) if lost else lost
 
 
-def _store_chunks(repository: Repository, folder: Path) -> int:
-    """Verify and store what the child has written, and return the number of chunks. Blocking."""
+def _store_chunks(repository: Repository, folder: Path) -> set[bytes]:
+    """Verify and store what the child has written, and return the ids of the chunks. Blocking."""
     paths = list(folder.glob(f"*{_CHUNK_SUFFIX}"))
     for path in paths:
         codec, size, data = msgspec.msgpack.decode(path.read_bytes(), type=tuple[int, int, bytes])
         repository.receive_chunks([StoredChunk(parse_hash(path.stem), codec, size, data)])
     repository.flush()
-    return len(paths)
+    return {parse_hash(path.stem) for path in paths}
 
 
 def _extract_chunks(destination: Path, folder: Path) -> None:

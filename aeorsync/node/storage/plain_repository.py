@@ -49,7 +49,7 @@ class PlainRepository:
         self._cache = NodeCache(store)
         # The chunks of the store, plus chunks borrowed from other nodes for reading.
         self.chunk_source = RemoteChunkCache(store)
-        self._reader = FileReader(self.chunk_source, lambda: placement().is_limited)
+        self._reader = FileReader(self.chunk_source, lambda: placement().may_lack_chunks)
         self.collected_chunks = self._reader.collected
         self._writer = Writer(store, self._cache, wall, placement, keeps_versions_s)
         self._small_uploads = SmallUploads(store, self._writer.sweep_guard.register_upload)

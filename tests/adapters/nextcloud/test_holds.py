@@ -100,3 +100,51 @@ def test_a_returned_share_stays_protected_through_runs_that_only_list(call, ada,
         call.here.wait(1000)
     assert desktop("DELETE", f"{FILES}/Shared with me/trip/plan.txt").status_code == 403
     assert holds_of(ada) == {"/trip": "returned"}
+
+
+def share_trip(call):
+    share = {"path": "/trip", "person": "ada", "role": "edit"}
+    call("PUT", "/files/trip/plan.txt", content=b"plan").raise_for_status()
+    call("POST", "/auth/shares", json=share).raise_for_status()
+
+
+def unshare_trip(call):
+    call("DELETE", "/auth/shares?path=/trip&person=ada").raise_for_status()
+
+
+def delete_plan(desktop):
+    return desktop("DELETE", f"{FILES}/Shared with me/trip/plan.txt").status_code
+
+
+@pytest.mark.parametrize("delete", [False, True])
+@pytest.mark.parametrize("times_shared", [1, 2])
+def test_an_ended_share_that_was_released_is_protected_when_it_returns(
+    call, ada, desktop, times_shared, delete
+):
+    for _ in range(times_shared):
+        share_trip(call)
+        desktop.list()
+        unshare_trip(call)
+        desktop.list()
+    [app] = ada.json("GET", "/devices/holds")["items"]
+    assert holds_of(ada) == {"/trip": "no-access"}
+    url, body = f"/devices/holds/{app['id']}", {"paths": ["/trip"], "delete": delete}
+    ada.json("POST", url, json=body)
+    assert ada.json("GET", "/devices/holds")["items"] == []
+    assert ada.json("POST", url, json=body)["released"] == []
+    share_trip(call)
+    desktop.list()
+    assert (delete_plan(desktop), holds_of(ada)) == (403, {"/trip": "returned"})
+    ada.json("POST", url, json=body)
+    assert delete_plan(desktop) == 204
+
+
+@pytest.mark.parametrize("has_returned", [False, True])
+def test_a_new_login_protects_only_a_share_that_has_returned(call, ada, has_returned):
+    if has_returned:
+        share_trip(call)
+        unshare_trip(call)
+    share_trip(call)
+    desktop = App(call, approve_app(ada), DESKTOP)
+    desktop.list()
+    assert delete_plan(desktop) == (403 if has_returned else 204)

@@ -7,6 +7,7 @@ from aeorsync.core.times import DAY_MS, HOUR_MS
 from aeorsync.node.cluster.acknowledgements.voters import Voters
 from aeorsync.node.storage.changes.operations import copy, delete
 from aeorsync.node.storage.commit.replaced_versions import past_versions
+from aeorsync.node.storage.content.files import LostChunkError
 from aeorsync.node.storage.maintenance.scrub import scrub
 from aeorsync.node.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.node.storage.maintenance.verify import verify
@@ -154,6 +155,9 @@ async def test_files_on_their_way_after_a_lifted_limit_are_not_damage(
     if has_limit_elsewhere:
         node.repository.policies.update(parse("/other"), {"copies": 1}).result(0)
     node.repository.policies.remove(FOLDER).result(0)
+    with pytest.raises(LostChunkError):
+        list(node.repository.read(it.content))
+    assert not node.repository.lost_chunks.list_to_fetch(1)
     assert not scrub(node.repository, ignore_progress, lambda: None).damaged_chunks
     found = verify(node.repository)
     assert (found.findings, found.elsewhere) == ([], 1)

@@ -1,6 +1,6 @@
 """Tests that a node fetches all files placed on it, including past versions."""
 
-from collections.abc import Iterator
+from collections import Counter
 from concurrent.futures import Future
 from threading import Event
 
@@ -10,9 +10,9 @@ from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Content
 from aeorsync.node.cluster.content_fetcher import ContentFetcher
+from aeorsync.node.cluster.placement import content_scan
 from aeorsync.node.cluster.placement import history_fetcher as fetching
-from aeorsync.node.cluster.placement.confirmations import StorageConfirmations
-from aeorsync.node.cluster.placement.content_scan import iter_missing_old_versions
+from aeorsync.node.cluster.placement.confirmations import HISTORY_FETCHED_FOR, StorageConfirmations
 from aeorsync.node.cluster.placement.rebalancer import Rebalancer
 from aeorsync.node.storage.changes.operations import FileState, copy, delete, put_file
 from aeorsync.node.storage.commit.replaced_versions import past_versions
@@ -220,23 +220,42 @@ async def test_surplus_old_version_stays_until_all_holders_have_it(it: Story) ->
     assert it.writer.holds(between)
 
 
-async def test_next_scan_finds_what_one_scan_left_out(
-    it: Story, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.usefixtures("real_time")
+@pytest.mark.parametrize("obstacle", ["none", "no peer has them", "the disk is full at first"])
+async def test_history_counts_as_fetched_only_after_every_version_was_requested(
+    ours: Repository, monkeypatch: pytest.MonkeyPatch, obstacle: str
 ) -> None:
-    def one_by_one(repository: Repository, *, everywhere: bool) -> Iterator[dict[Content, bytes]]:
-        for some in iter_missing_old_versions(repository, everywhere=everywhere):
-            yield from ({content: key} for content, key in some.items())
+    ours.policies.update(FOLDER, {"copies": 1}).result(30)
+    texts = {put(ours, f"/d/{n}", b"film %d" % n).content: b"film %d" % n for n in range(300)}
+    ours.commit(lambda draft: [delete(draft, parse(f"/d/{n}")) for n in range(300)]).result(30)
+    ours.store.sweep((), [content.refs[:32] for content in texts], 1 << 62)
+    requested = list[Content]()
 
-    monkeypatch.setattr(fetching, "iter_missing_old_versions", one_by_one)
-    monkeypatch.setattr(fetching, "_MAX_VERSIONS_PER_SCAN", 0)
-    old = []
-    for text in (b"the second film", b"the third film", b"the fourth film"):
-        it.run.world.now += HOUR_MS
-        old.append(put(it.writer.repository, it.path, text).content)
-    for _ in old:
-        await it.run.quiet()
-    for node in it.keepers:
-        assert [node.holds(content) for content in old] == [True, True, True]
+    async def fetch_files(contents: list[Content], **_: bool) -> tuple[list[Content], None]:
+        requested.extend(contents)
+        if obstacle == "no peer has them":
+            return contents, None
+        for content in contents:
+            ours.store_bytes(texts[content])
+        return [], None
+
+    source = ContentFetcher(ours, list)
+    monkeypatch.setattr(source, "fetch_files", fetch_files)
+    monkeypatch.setattr(content_scan, "LEAVES_PER_STEP", 1)
+    monkeypatch.setattr(fetching, "_MAX_VERSIONS_PER_BATCH", 1)
+    fetcher, digest = fetching.HistoryFetcher(ours, source, source), ours.placement.digest
+    if obstacle == "the disk is full at first":
+        with monkeypatch.context() as patch:
+            patch.setattr(ours.store, "disk_space", FakeDisk(size=100_000, free=0))
+            await fetcher.fetch_missing(digest)
+        assert HISTORY_FETCHED_FOR.read(ours) is None
+    await fetcher.fetch_missing(digest)
+    assert 0 < len(requested) < len(texts)
+    for _ in texts:
+        if HISTORY_FETCHED_FOR.read(ours) is None:
+            await fetcher.fetch_missing(digest)
+    assert HISTORY_FETCHED_FOR.read(ours) == digest
+    assert Counter(requested) == dict.fromkeys(texts, 1)
 
 
 @pytest.mark.parametrize("breaks", [False, True], ids=["as usual", "connections break once"])

@@ -18,6 +18,10 @@ class FakePlacement:
     has_lost_packs: bool = False
     nodes: tuple[int, ...] = field(default=(2, 3))
 
+    @property
+    def may_lack_chunks(self) -> bool:
+        return self.is_limited
+
     def is_placed_here(self, key: bytes) -> bool:
         return not key.startswith(self.elsewhere)
 

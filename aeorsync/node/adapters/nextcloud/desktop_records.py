@@ -29,6 +29,7 @@ from contextlib import contextmanager, suppress
 from msgspec.structs import replace
 
 from aeorsync.core import paths
+from aeorsync.core.auth import devices
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import ROOT, TreePath, are_nested, is_inside
 from aeorsync.errors import UnavailableError
@@ -59,7 +60,7 @@ class DesktopRecord:
             mark.read(self._store) or b"" for mark in (COPY_MARK, ROLLBACK_MARK)
         )
         self._origin = self._store.head.node.to_bytes(8) + self._loss_marks + call.caller.owner
-        self._caller = call.caller
+        self._caller, self._accounts = call.caller, call.node.accounts
         self.state = self._record.read(self._store) or AppState()
 
     @property
@@ -154,12 +155,27 @@ class DesktopRecord:
         """Resume the shares that may have returned without having been held.
 
         A share can end and return between two runs, and a restored node forgets that it ended. In
-        both cases a name in `AppState.shares` is gone, and any new share may have returned.
+        both cases a name in `AppState.shares` is gone, and any new share may have returned. Before
+        the first run of a key on this node, only the records of the ended shares can tell.
         """
         shares = self._current_shares()
+        if shares and not self.state.folders:
+            ended = self._find_ended_shares()
+            self._resume(
+                {path for path in shares.values() if any(are_nested(path, old) for old in ended)}
+            )
         if self.state.shares.difference(shares):
             self._resume({shares[new] for new in shares.keys() - self.state.shares})
         self.update(shares=frozenset(shares))
+
+    def _find_ended_shares(self) -> set[TreePath]:
+        """Return the paths of the user's revoked and expired shares that are still on record."""
+        return {
+            devices.folder_of(self._accounts.bindings.current(key))
+            for key in self._accounts.all()
+            if key.is_share and key.user_id == self._caller.user
+            if not key.is_usable(self._now_ms)
+        }
 
     def _current_shares(self) -> dict[bytes, TreePath]:
         """Return the paths of the key's shares, by their names in `AppState.shares`."""

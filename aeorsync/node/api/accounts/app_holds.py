@@ -5,6 +5,7 @@ from uuid import UUID
 
 from msgspec.structs import replace
 
+from aeorsync.core.dicts import without_keys
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import NotFoundError
 from aeorsync.node.api.accounts.app_states import APP_STATES, APP_STATES_LOCK, AppState
@@ -56,7 +57,7 @@ def hold_entries(node: Node, caller: Caller) -> Iterator[AttentionItem]:
         key = node.accounts.by_id(holds.id)
         if key is not None and key.user_id != caller.user:
             continue
-        if state.held_uploads or any(map(state.is_synced_on_its_own, state.resumed)):
+        if state.held_uploads or any(map(state.is_synced_on_its_own, state.returned_shares)):
             yield AttentionItem(
                 id=f"held:{holds.id}",
                 kind="held",
@@ -71,7 +72,7 @@ def _visible_holds(node: Node, caller: Caller) -> Iterator[tuple[AppHolds, AppSt
     states = {
         UUID(hex=name): state
         for name, state in APP_STATES.all(node.repository).items()
-        if state.held or state.held_uploads or state.resumed
+        if state.held or state.held_uploads or state.returned_shares
     }
     names = _app_names(node, caller) if states else {}
     for key_id, state in states.items():
@@ -93,7 +94,7 @@ def _app_names(node: Node, caller: Caller) -> dict[UUID, str]:
 
 
 def _held_paths(state: AppState) -> list[HeldPath]:
-    reasons: dict[TreePath, HoldReason] = dict.fromkeys(state.resumed, "returned")
+    reasons: dict[TreePath, HoldReason] = dict.fromkeys(state.returned_shares, "returned")
     reasons |= dict.fromkeys(state.held, "no-access")
     reasons |= {path: upload.reason for path, upload in state.held_uploads.items()}
     return [HeldPath(path, reason) for path, reason in sorted(reasons.items())]
@@ -116,21 +117,22 @@ def _release(node: Node, caller: Caller, key_id: UUID, request: ReleaseRequest) 
 def _without_holds(
     state: AppState, released: list[HeldPath], now_ms: int, *, delete: bool
 ) -> AppState:
-    """Return the state after a release. The app deletes what the listings then omit, by itself."""
+    """Return the state after a release. The app deletes what the listings then omit, by itself.
+
+    An ended share becomes resumed, because it may return while the app still has an emptied copy.
+    """
     files = {TreePath(held.path) for held in released if held.reason != "returned"}
+    returned = {held.path for held in released if held.reason == "returned"}
+    ended = {path for path in files & state.held.keys() if state.has_root_in(path)}
     if files and not delete:
         state = state.with_new_fingerprint(now_ms)
     return replace(
         state,
-        roots=_without(state.roots, files),
-        held=_without(state.held, files),
-        held_uploads=_without(state.held_uploads, files),
+        roots=without_keys(state.roots, files),
+        held=without_keys(state.held, files),
+        held_uploads=without_keys(state.held_uploads, files),
         decisions=state.decisions | dict.fromkeys(files, not delete),
-        resumed=state.resumed - {held.path for held in released},
+        resumed=(state.resumed - returned) | ended,
         changed_ms=now_ms,
         revision=state.revision + 1,
     )
-
-
-def _without[T](values: dict[TreePath, T], paths: set[TreePath]) -> dict[TreePath, T]:
-    return {path: value for path, value in values.items() if path not in paths}

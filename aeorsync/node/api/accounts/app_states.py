@@ -10,7 +10,7 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
-from aeorsync.core.paths import ROOT, TreePath, is_inside
+from aeorsync.core.paths import ROOT, TreePath, are_nested, is_inside
 from aeorsync.node.storage.store.local_records import LocalRecordMap, msgpack_encoding
 from aeorsync.runtime import randomness
 
@@ -86,6 +86,15 @@ class AppState(msgspec.Struct, frozen=True):
     started_ms: int = 0
     progress: Progress = "unfinished"
 
+    @property
+    def returned_shares(self) -> set[TreePath]:
+        """The resumed shares, except for those that have ended and were released since."""
+        return {one for one in self.resumed if any(are_nested(one, root) for root in self.roots)}
+
+    def has_root_in(self, path: TreePath) -> bool:
+        """Whether one of `roots` is at or below a path."""
+        return any(is_inside(root, path) for root in self.roots)
+
     def with_new_fingerprint(self, now_ms: int) -> AppState:
         """Return a state that makes the client upload the files that the listings omit."""
         return replace(self, id=randomness.token_hex(16), since_ms=now_ms)
@@ -102,6 +111,7 @@ class AppState(msgspec.Struct, frozen=True):
         return any(is_inside(folder, share) for folder in self.folders)
 
 
+# The string is the name under which the states are stored, so it cannot change.
 APP_STATES: Final = LocalRecordMap("access periods of apps", msgpack_encoding(AppState))
 APP_STATES_LOCK: Final = threading.Lock()
 """Held from reading a state to writing it. An app sends several requests at once."""

@@ -410,7 +410,7 @@ def _read_verified_frames(
 
 def _recoverable_chunks(repository: Repository, names: Sequence[bytes]) -> list[bytes]:
     """Return the missing chunks that other nodes may have: lost here, or stored only there."""
-    if repository.placement.is_limited:
+    if repository.placement.may_lack_chunks:
         return list(names)
     return [name for name in names if repository.lost_chunks.is_lost(name)][:_MAX_RECOVERED_CHUNKS]
 

@@ -48,6 +48,13 @@ class SurveyResult(NamedTuple):
     surplus: list[SurplusFile]  # files that are here and belong on other nodes
 
 
+class ScanPosition(NamedTuple):
+    """How far a scan of the old versions has come. It goes from higher to lower positions."""
+
+    tree: int
+    key: bytes
+
+
 def scan_placement(
     repository: Repository, *, find_missing: bool = False
 ) -> Generator[SurveyResult]:
@@ -107,12 +114,13 @@ def iter_stored_old_versions(repository: Repository) -> Generator[list[SurplusFi
 
 
 def iter_missing_old_versions(
-    repository: Repository, *, everywhere: bool
-) -> Generator[dict[Content, bytes]]:
+    repository: Repository, *, everywhere: bool, below: ScanPosition | None = None
+) -> Generator[tuple[dict[Content, bytes], ScanPosition]]:
     """Yield the deleted files and old versions that are missing locally, each with a key.
 
     Without ``everywhere``, only folders that limit their copies are included. Evicted versions are
-    left out. The caller must close the iterator.
+    left out. Each step also yields its position, which a later call takes as ``below`` to continue
+    from there. The caller must close the iterator.
     """
     placement, since = repository.placement, read_cutoffs(repository)
 
@@ -130,7 +138,9 @@ def iter_missing_old_versions(
         # A live path also holds a deleted file, if another version was written concurrently. That
         # justifies a scan of all files only if other nodes wait for this copy.
         roots = [view.head.root] if placement.is_limited else []
-        for entries in _iter_entry_batches(repository, [*roots, view.head.tombstone_root]):
+        for entries, position in _iter_entries_below(
+            repository, [*roots, view.head.tombstone_root], below
+        ):
             wanted = {
                 version.content: key
                 for key, data in entries
@@ -140,7 +150,7 @@ def iter_missing_old_versions(
                 if version.updated
                 >= (since.replaced if key.startswith(REPLACED) else since.deleted)
             }
-            yield without_keys(wanted, repository.stored_contents(wanted))
+            yield without_keys(wanted, repository.stored_contents(wanted)), position
 
 
 def is_stored_locally(repository: Repository, content: Content) -> bool:
@@ -148,10 +158,21 @@ def is_stored_locally(repository: Repository, content: Content) -> bool:
     return bool(repository.stored_contents([content]))
 
 
+def _iter_entries_below(
+    repository: Repository, roots: Sequence[bytes], below: ScanPosition | None
+) -> Iterator[tuple[list[KeyedEntry], ScanPosition]]:
+    """Yield the batches of entries below a position, each with its lowest position."""
+    for tree, root in reversed(list(enumerate(roots))):
+        for batch in _iter_entry_batches(repository, [root]):
+            entries = [one for one in batch if below is None or (tree, one[0]) < below]
+            if entries:
+                yield entries, ScanPosition(tree, min(key for key, _ in entries))
+
+
 def _iter_entry_batches(
     repository: Repository, waiting: list[bytes]
 ) -> Iterator[list[KeyedEntry]]:
-    """Yield the entries of some trees, `LEAVES_PER_STEP` leaf nodes at a time."""
+    """Yield the entries of some trees, `LEAVES_PER_STEP` leaf nodes at a time, last first."""
     seen, leaves, entries = {EMPTY_ROOT}, 0, list[KeyedEntry]()
     while waiting:
         name = waiting.pop()

@@ -40,6 +40,10 @@ class ContentPlacement(Protocol):
         """
 
     @property
+    def may_lack_chunks(self) -> bool:
+        """Whether a missing chunk may belong elsewhere, or be on its way after a lifted limit."""
+
+    @property
     def has_lost_packs(self) -> bool:
         """Whether this node was started without some of its packs, and may lack anything."""
 
@@ -68,6 +72,7 @@ class FullPlacement:
     is_limited = False
     digest = ""
     has_missing_content = False
+    may_lack_chunks = False
     has_lost_packs = False
 
     def is_placed_here(self, key: bytes) -> bool:

@@ -169,6 +169,11 @@ class Placement:
         is_lifted = bool(self.complete_digest) and not self.is_limited
         return self.missing_content_token is not None or is_lifted
 
+    @property
+    def may_lack_chunks(self) -> bool:
+        is_catching_up = self.was_ever_limited and self.has_missing_content
+        return self.is_limited or (is_catching_up and not self.has_lost_packs)
+
     def may_lack_content(self, key: bytes) -> bool:
         """Whether the content at a tree key can be missing here without having been lost.
 
