@@ -19,11 +19,12 @@ if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.app_holds import AppHolds, HeldPath, HoldsReply, ReleaseReply
 
-_HEADINGS: Final = {
-    "deleted": "Deleted on the server, but still on the computer:",
-    "refused": "Refused by the server. The computer may have the only copy:",
-    "no-access": "Not accessible to the app. The computer may have the only copy:",
-    "returned": "Shares in which the app may not delete or move files:",
+_HEADINGS: Final = {  # the console has the same texts
+    "deleted": "These files were deleted on the server, but are still on the computer.",
+    "refused": "The server refused these files. The computer may have the only copy.",
+    "no-access": "The app has no access to these paths. The computer may have the only copy.",
+    "returned": "The app may not delete or move files in these shares, because its copy may be\n"
+    "incomplete.",
 }
 
 
@@ -62,10 +63,11 @@ def _find_app(node: TargetNode, name: str | None) -> JsonOf[AppHolds]:
 def _describe(held: list[JsonOf[HeldPath]], *, delete: bool) -> Iterator[str]:
     paths_by_reason = group_pairs((one["reason"], one["path"]) for one in held)
     for reason, paths in paths_by_reason.items():
-        yield _HEADINGS[reason]
+        yield from _HEADINGS[reason].splitlines()
         yield from (f"  {path}" for path in paths)
     if "returned" in paths_by_reason:
-        yield "Let the app sync first. What a share then lacks is deleted for everyone."
+        yield "Let the app sync first."
+        yield "Files that are then missing on the computer are deleted for everyone."
     if paths_by_reason.keys() - {"returned"}:
         yield (
             "The app will delete its files at these paths."

@@ -30,14 +30,14 @@ log = get_logger(__name__)
 
 
 async def scrub_loop(node: Node, interval_days: int) -> None:
-    """Read each day's share of the data, until cancelled."""
+    """Read each day's portion of the data, until cancelled."""
     scrub = await blocking.run(
         ScrubRound, node.repository.store, node.wall, interval_days * DAY_MS
     )
     while True:
         try:
             while scrub.is_due:
-                await _read_share(node, scrub)
+                await _read_portion(node, scrub)
         except AeorError as error:
             log.warning(
                 "the data could not be read back; it will be retried", reason=error.message
@@ -48,9 +48,9 @@ async def scrub_loop(node: Node, interval_days: int) -> None:
         await asyncio.sleep(_POLL_S)
 
 
-async def _read_share(node: Node, scrub: ScrubRound) -> None:
+async def _read_portion(node: Node, scrub: ScrubRound) -> None:
     """Read the chunks that are due, and at the end of a round also the trees."""
-    steps = scrub.read_share()
+    steps = scrub.read_portion()
     while True:
         began_s = node.wall.monotonic()
         damaged = await blocking.run(next, steps, None)

@@ -235,7 +235,7 @@ def test_old_chunks_are_checked_over_several_runs(template: Path, tmp_path: Path
     data, backup = copy_template(template, tmp_path / "copy")
     pack = pack_files(backup)[0]
     flip_bit(pack, pack.read_bytes().index(OLD["/note-149"]))
-    with patch("aeorsync.node.storage.store.checking._MIN_SHARE_CHUNKS", 60):
+    with patch("aeorsync.node.storage.store.checking._MIN_PORTION_CHUNKS", 60):
         times = [copy_folder(data, backup).check_round.finished_ms or 0 for _ in range(3)]
     assert times[0] == times[1] < times[2]
     assert read_files(backup) == OLD | NEW
@@ -278,7 +278,7 @@ def test_a_run_with_changes_repairs_a_manifest_outside_its_share(tmp_path: Path)
         stored = bytes(piece.data)
     pack = pack_files(backup)[0]
     flip_bit(pack, pack.read_bytes().index(stored))
-    with patch("aeorsync.node.storage.store.checking._MIN_SHARE_CHUNKS", 0):
+    with patch("aeorsync.node.storage.store.checking._MIN_PORTION_CHUNKS", 0):
         assert is_updated(write_files(data, NEW), backup)
     assert read_files(backup) == OLD | large | NEW
 

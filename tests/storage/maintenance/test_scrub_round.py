@@ -1,4 +1,4 @@
-"""A node reads every chunk once a month, in small shares, however rarely it runs."""
+"""A node reads every chunk once a month, in small portions, however rarely it runs."""
 
 from collections.abc import Iterator
 from contextlib import closing
@@ -33,8 +33,8 @@ class Clock(FakeClock):
 
 
 @pytest.fixture(autouse=True)
-def small_shares(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(checking, "_MIN_SHARE_CHUNKS", 0)
+def small_portions(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(checking, "_MIN_PORTION_CHUNKS", 0)
     monkeypatch.setattr(checking, "_CHUNKS_PER_BATCH", 4)
     monkeypatch.setattr(scrub_round, "_SAVE_INTERVAL_S", 0)
 
@@ -59,7 +59,7 @@ def run_node(store: Store, clock: Clock, steps: int | None = None) -> bool:
     """Start anew and read what is due, or stop after some steps. Return whether work is left."""
     scrub = ScrubRound(store, clock, 30 * DAY_MS)
     while scrub.is_due:
-        if len(list(islice(scrub.read_share(), steps))) == steps:
+        if len(list(islice(scrub.read_portion(), steps))) == steps:
             return True
         if scrub.is_at_end:
             scrub.finish()
@@ -118,8 +118,8 @@ def test_a_clock_that_is_set_back_does_not_stop_the_reading(
     assert set(reads) == ALL_IDS
 
 
-def test_a_chunk_that_is_collected_during_a_share_is_not_lost(store: Store) -> None:
-    steps = ScrubRound(store, Clock(), DAY_MS).read_share()
+def test_a_chunk_that_is_collected_during_a_portion_is_not_lost(store: Store) -> None:
+    steps = ScrubRound(store, Clock(), DAY_MS).read_portion()
     next(steps)
     store.sweep((), ALL_IDS, 1 << 62)
     assert not any(steps)

@@ -147,8 +147,8 @@ def test_another_process_continues_the_monthly_read_and_finds_lost_objects(
     first, second = world.start(), world.start()
     upload_film(first)
     total = first.sizes().chunks
-    next(ScrubRound(first.store, SystemClock(), DAY_MS).read_share())
+    next(ScrubRound(first.store, SystemClock(), DAY_MS).read_portion())
     world.lose()
-    steps = list(ScrubRound(second.store, SystemClock(), DAY_MS).read_share())
+    steps = list(ScrubRound(second.store, SystemClock(), DAY_MS).read_portion())
     assert len(steps) == total - 1
     assert set(first.lost_chunks.list_to_fetch(total)) == set().union(*steps) != set()

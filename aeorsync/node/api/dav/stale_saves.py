@@ -7,8 +7,9 @@
     has no record of the file     if its text comes from one of the last versions; or if the
                                   client wrote one of those, and the text leaves a doubt
 
-Texts are compared by `core.text_origin`, before the commit. If an earlier request of the save has
-emptied or removed the file, the commit puts the replaced version back.
+`api.dav.saves` knows the client's records and addresses, and selects the versions to compare. This
+module compares their texts with `core.text_origin`, before the commit. If an earlier request of
+the save has emptied or removed the file, the commit puts the replaced version back.
 """
 
 from collections.abc import Sequence
@@ -46,17 +47,21 @@ class StaleSave:
         return () if is_covered and not is_removed else base
 
     def keep_both(self, draft: Draft, path: TreePath, saved: Version) -> Version:
-        """Complete the conflict with the version just saved, and return the final one."""
+        """Put the version just saved in conflict with the replaced one, and return its final form.
+
+        If no other version has replaced it, write the replaced version again beside the save.
+        Otherwise the save conflicts with that successor, and only needs its base for a merge.
+        """
         replaced = self.replaced
         if not saved.content.size or saved.content.hash == replaced.content.hash:
             return saved
         entry = draft.entry_at(path)
         others = [one for one in (entry.versions if entry else ()) if one != saved]
-        holder = next((one for one in others if covers(one.context, replaced.dot)), None)
-        if holder is not None:
+        successor = next((one for one in others if covers(one.context, replaced.dot)), None)
+        if successor is not None:
             # A merge would take a version that both sides cover for their ancestor.
             base = UNMERGED_BASE if covers(saved.vector, replaced.dot) else self.ancestor
-            state = state_of(saved, base=base, created=holder.created)
+            state = state_of(saved, base=base, created=successor.created)
             return draft.write(path, state, saved.context)
         saved = draft.write(path, state_of(saved, base=self.ancestor), saved.context)
         state = state_of(

@@ -1,7 +1,7 @@
 """Finds damage in a backup, and drops what is damaged so that the copy replaces it.
 
 Every run checks the whole database. The packs are too large for that: a run reads the chunks that
-it has written, and a share of the older ones.
+it has written, and a portion of the older ones.
 """
 
 import sqlite3
@@ -14,7 +14,7 @@ from aeorsync.core.hashing import node_id
 from aeorsync.errors import CorruptError
 from aeorsync.node.storage.backup.destination import START_OF_PACKS, CheckRound, Origin
 from aeorsync.node.storage.backup.reader import FolderReader, find_damaged_nodes, is_sound
-from aeorsync.node.storage.store.checking import CheckedBatch, check_in_order, count_share
+from aeorsync.node.storage.store.checking import CheckedBatch, check_in_order, count_portion
 from aeorsync.node.storage.store.compression import is_intact
 from aeorsync.node.storage.store.embedded import EmbeddedStore
 from aeorsync.node.storage.store.position_index import drop_position_index
@@ -60,19 +60,19 @@ def _rebuild_tables(database: sqlite3.Connection) -> None:
 def check_old_chunks(
     reader: FolderReader, backup: EmbeddedStore, previous: Origin, now_ms: int, progress: Progress
 ) -> CheckRound | None:
-    """Read the next share of the old chunks, and return the new state of the round.
+    """Read the next portion of the old chunks, and return the new state of the round.
 
     Return None if the disk could not read some of them.
     """
     current = previous.check_round
     if current.position == START_OF_PACKS:  # a new round begins
         current = CheckRound(finished_ms=current.finished_ms, began_ms=now_ms)
-    share = count_share(backup.sizes(), elapsed_ms=now_ms - previous.at_ms)
-    checked = _check_chunks(backup, current.position, share, progress)
+    portion = count_portion(backup.sizes(), elapsed_ms=now_ms - previous.at_ms)
+    checked = _check_chunks(backup, current.position, portion, progress)
     are_all_readable = replace_chunks(reader, backup, checked.damaged)
     if not are_all_readable:
         return None
-    if checked.chunks < share:  # the round is over
+    if checked.chunks < portion:  # the round is over
         return CheckRound(finished_ms=current.began_ms)
     pack, offset, _, _ = checked.last
     return CheckRound(current.finished_ms, current.began_ms, position=(pack, offset + 1))

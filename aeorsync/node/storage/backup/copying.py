@@ -2,7 +2,7 @@
 
     1. check both databases, and repair the backup's
     2. take a snapshot of the source's database, and refuse a source that must not be copied
-    3. read a share of the backup's old chunks, and drop those with wrong bytes
+    3. read a portion of the backup's old chunks, and drop those with wrong bytes
     4. verify and append the missing chunks; start again if the node has removed one, or has
        replaced its signing key
     5. read the appended chunks back from the disk, and add the missing tree nodes

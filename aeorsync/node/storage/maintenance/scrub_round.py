@@ -1,8 +1,8 @@
-"""Spreads the scrub of a node over a month, by reading one share of its chunks each day.
+"""Spreads the scrub of a node over a month, by reading one portion of its chunks each day.
 
-A share is assigned at 03:00 UTC, when garbage collection wakes the disk anyway, or when the node
+A portion is assigned at 03:00 UTC, when garbage collection wakes the disk anyway, or when the node
 next runs. It grows with the time since the previous one. The position and the unread rest of the
-share are stored, so a node that is often switched off continues where it stopped.
+portion are stored, so a node that is often switched off continues where it stopped.
 """
 
 from collections.abc import Iterator
@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from aeorsync.core.schedule import maintenance_day
 from aeorsync.core.times import DAY_MS
 from aeorsync.node.storage.store.base import BEFORE_ALL, MAINTENANCE_NOTES, ChunkPosition, Store
-from aeorsync.node.storage.store.checking import check_in_order, count_share, quarantine_indexed
+from aeorsync.node.storage.store.checking import check_in_order, count_portion, quarantine_indexed
 from aeorsync.node.storage.store.local_records import LocalRecord, LocalRecordStore, as_json
 from aeorsync.runtime.clock import WallClock
 
@@ -27,8 +27,8 @@ class _Progress(msgspec.Struct, frozen=True):
     finished_ms: int | None = None  # all data has been read since this time
     began_ms: int = 0  # when the unfinished round began
     position: ChunkPosition = BEFORE_ALL  # the last chunk that it has read
-    assigned_ms: int | None = None  # when the last share was assigned
-    unread: int = 0  # the number of chunks that are left of that share
+    assigned_ms: int | None = None  # when the last portion was assigned
+    unread: int = 0  # the number of chunks that are left of that portion
 
 
 _PROGRESS: Final = LocalRecord(MAINTENANCE_NOTES, "scrub", as_json(_Progress))
@@ -49,7 +49,7 @@ def _read_progress(store: LocalRecordStore) -> _Progress:
 
 
 class ScrubRound:
-    """Reads the shares of one store. Blocking, except for the properties.
+    """Reads the portions of one store. Blocking, except for the properties.
 
     Attributes:
         is_at_end: Whether all chunks have been read. The caller then calls `finish`.
@@ -64,7 +64,7 @@ class ScrubRound:
 
     @property
     def is_due(self) -> bool:
-        """Whether a share is unfinished, or the day has none yet."""
+        """Whether a portion is unfinished, or the day has none yet."""
         return self._progress.unread > 0 or self._is_new_day
 
     @property
@@ -72,10 +72,10 @@ class ScrubRound:
         assigned_ms, today = self._progress.assigned_ms, maintenance_day(self._wall.now_ms())
         return assigned_ms is None or maintenance_day(assigned_ms) != today
 
-    def read_share(self) -> Iterator[set[bytes]]:
+    def read_portion(self) -> Iterator[set[bytes]]:
         """Read what is due. After each small step, yield the chunks that it has quarantined."""
         if self._is_new_day:
-            self._assign_share()
+            self._assign_portion()
         if self._progress.position == BEFORE_ALL:
             self._progress = replace(self._progress, began_ms=self._wall.now_ms())
         saved_s = self._wall.monotonic()
@@ -87,20 +87,21 @@ class ScrubRound:
                 self._save()
                 saved_s = self._wall.monotonic()
             yield lost
+        # If part of the portion is still unread, the store had no more chunks to give.
         self.is_at_end = self._progress.unread > 0
         if not self.is_at_end:
             self._save()
 
-    def _assign_share(self) -> None:
+    def _assign_portion(self) -> None:
         progress, now_ms, sizes = self._progress, self._wall.now_ms(), self._store.sizes()
         elapsed_ms = DAY_MS if progress.assigned_ms is None else now_ms - progress.assigned_ms
-        share = count_share(sizes, max(elapsed_ms, 0), self._round_ms)
-        # The rests of earlier shares need not add up to more than all chunks.
-        unread = max(share, min(progress.unread + share, sizes.chunks))
+        portion = count_portion(sizes, max(elapsed_ms, 0), self._round_ms)
+        # The rests of earlier portions need not add up to more than all chunks.
+        unread = max(portion, min(progress.unread + portion, sizes.chunks))
         self._progress = replace(progress, assigned_ms=now_ms, unread=unread)
 
     def finish(self) -> None:
-        """End the round. If it began before this share, the rest of that begins the next one."""
+        """End the round. If it began before this portion, the rest of that begins the next one."""
         progress = self._progress
         unread = progress.unread if progress.began_ms < (progress.assigned_ms or 0) else 0
         self._progress = replace(progress, position=BEFORE_ALL, unread=unread)

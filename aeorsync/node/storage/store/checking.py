@@ -1,6 +1,6 @@
 """Reads stored chunks back, because only a read proves a copy. Blocking.
 
-Reading a whole store takes too long for one run. A node and its backup therefore read a *share*
+Reading a whole store takes too long for one run. A node and its backup therefore read a *portion*
 of their chunks at a time, in storage order, so that a *round* over all of them takes a month.
 """
 
@@ -15,8 +15,8 @@ from aeorsync.node.storage.store.compression import is_intact
 from aeorsync.system import files
 
 ROUND_MS: Final = 30 * DAY_MS
-_MIN_SHARE_BYTES: Final = 32_000_000
-_MIN_SHARE_CHUNKS: Final = 2000  # a share ends at whichever minimum it reaches first
+_MIN_PORTION_BYTES: Final = 32_000_000
+_MIN_PORTION_CHUNKS: Final = 2000  # a portion ends at whichever minimum it reaches first
 _CHUNKS_PER_BATCH: Final = 64
 _POSITIONS_PER_PAGE: Final = 100_000
 _CACHE_WINDOW_BYTES: Final = 2 << 20
@@ -32,12 +32,12 @@ class CheckedBatch(NamedTuple):
     damaged: set[bytes]  # see `find_damaged_chunks`
 
 
-def count_share(sizes: StoreSizes, elapsed_ms: int, round_ms: int = ROUND_MS) -> int:
-    """Return the number of chunks in a share, which grows with the time since the previous one."""
-    chunks_in_min_bytes = sizes.chunks * _MIN_SHARE_BYTES // max(sizes.chunk_bytes, 1)
-    min_chunks = min(_MIN_SHARE_CHUNKS, chunks_in_min_bytes)
+def count_portion(sizes: StoreSizes, elapsed_ms: int, round_ms: int = ROUND_MS) -> int:
+    """Return the number of chunks in a portion, which grows with the time since the last one."""
+    chunks_in_min_bytes = sizes.chunks * _MIN_PORTION_BYTES // max(sizes.chunk_bytes, 1)
+    min_chunks = min(_MIN_PORTION_CHUNKS, chunks_in_min_bytes)
     due_chunks = sizes.chunks * min(elapsed_ms, round_ms) // round_ms
-    return max(min_chunks, due_chunks) + 1  # round up, so that every share advances
+    return max(min_chunks, due_chunks) + 1  # round up, so that every portion advances
 
 
 def check_in_order(
