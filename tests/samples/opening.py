@@ -46,6 +46,11 @@ def assert_same_answers(sample: Sample, *flags: str, **environment: str) -> None
                 if member["is_self"]:
                     member.pop("version", None)  # the node has been upgraded
             for path in answers:
+                if path.startswith("/files/"):
+                    # A listing's ETag now omits the losers, unlike that of `/sync/conflicts`.
+                    for item in answers[path].get("items", ()):
+                        if item.get("conflict"):
+                            del item["etag"]
                 if path.startswith("/versions/history/"):
                     # The root hash also covers the node's own member record.
                     answers[path]["history"][0].pop("id")
