@@ -78,7 +78,7 @@ class Text:
         return set(pairwise(_WORD_OR_SIGN.findall(self._text)))
 
 
-class Match(Enum):
+class EditMatch(Enum):
     """What a save shows about an edit."""
 
     WHOLE = auto()  # it has all of the edit, so it may replace the later version in any case
@@ -95,7 +95,7 @@ class Origin(NamedTuple):
         position: The position of the version to which the save is closest.
     """
 
-    match: Match
+    match: EditMatch
     position: int
 
 
@@ -120,13 +120,25 @@ def find_origin(save: Text, versions: Sequence[Text]) -> Origin:
     for position in reversed(range(newest)):
         match = _compare(versions[position], versions[closest], save)
         newest_match = newest_match or match
-        if match is Match.STALE:
+        if match is EditMatch.STALE:
             closest = position
-        elif match is not Match.TIE and _quotes(save, versions[closest], versions[:closest]):
+        elif match is not EditMatch.TIE and _quotes(save, versions[closest], versions[:closest]):
             break
     if closest == newest:
-        return Origin(newest_match or Match.TIE, newest)
-    return Origin(Match.TIE if save.lines == versions[closest].lines else Match.STALE, closest)
+        return Origin(newest_match or EditMatch.TIE, newest)
+    return Origin(
+        EditMatch.TIE if save.lines == versions[closest].lines else EditMatch.STALE, closest
+    )
+
+
+def is_certain_origin(position: int, *, compared: int, known: int) -> bool:
+    """Whether a save is made from the earlier version at ``position``, and from no other.
+
+    Of the ``known`` earlier versions, ``compared`` could be read. A full list may have dropped
+    older ones, and a save that is made from one of those is closest to the first.
+    """
+    may_be_older = position == 0 and known >= MAX_EARLIER_VERSIONS
+    return compared == known and not may_be_older
 
 
 def _quotes(save: Text, version: Text, older: Iterable[Text]) -> bool:
@@ -158,30 +170,30 @@ class _Difference:
         )
 
 
-def _compare(earlier: Text, later: Text, save: Text) -> Match:
+def _compare(earlier: Text, later: Text, save: Text) -> EditMatch:
     """Apply the table in the module docstring."""
     added, removed = _Difference(later, earlier, save), _Difference(earlier, later, save)
     if not added.count and not removed.count:
-        return Match.TIE
+        return EditMatch.TIE
     if 2 * removed.saved_share >= 1 and removed.saved_count >= added.saved_count:
-        return Match.STALE
+        return EditMatch.STALE
     if added.saved_lines == added.lines:
         keeps_the_rest = later.line_counts <= save.line_counts or _is_similar(later, save)
-        return Match.WHOLE if added.lines or keeps_the_rest else Match.TIE
+        return EditMatch.WHOLE if added.lines or keeps_the_rest else EditMatch.TIE
 
     saved_words = added.words.intersection(chain.from_iterable(added.saved_pairs))
     share = max(len(saved_words) / max(len(added.words), 1), added.saved_share)
     quoted = _count_words(added.saved_lines)
     is_mainly_quoted = 2 * quoted > _count_words(save.line_counts - earlier.line_counts)
     if 2 * share > 1 or is_mainly_quoted or quoted >= _MIN_QUOTED_WORDS:
-        return Match.PART
+        return EditMatch.PART
     if 2 * share == 1:
-        return Match.TIE
+        return EditMatch.TIE
 
     has_more_words = len(later.words) > len(earlier.words) + 1 and not removed.words
     is_insertion = len(later.lines) > len(earlier.lines) or has_more_words
     keeps_the_rest = not any(earlier.lines) or _is_similar(earlier, save)
-    return Match.STALE if is_insertion and keeps_the_rest else Match.TIE
+    return EditMatch.STALE if is_insertion and keeps_the_rest else EditMatch.TIE
 
 
 def _is_similar(one: Text, other: Text) -> bool:

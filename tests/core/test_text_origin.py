@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from aeorsync.core.text_origin import MAX_TEXT_SIZE, Match, find_origin, parse_text
+from aeorsync.core.text_origin import MAX_TEXT_SIZE, EditMatch, find_origin, parse_text
 
 PLAN = "Monday: pack\nTuesday: drive\nWednesday: rest\n"
 VET = "Call the vet about Rex\n"
@@ -102,31 +102,31 @@ each_form = pytest.mark.parametrize("encode", FORMS.values(), ids=FORMS)
 @each_form
 @pytest.mark.parametrize(("earlier", "later", "save"), STALE_SAVES.values(), ids=STALE_SAVES)
 def test_a_save_from_the_earlier_version_is_stale(earlier, later, save, encode):
-    assert origin(earlier, later, save=encode(save)) == (Match.STALE, 0)
-    assert origin(earlier, encode(later), save=save) == (Match.STALE, 0)
+    assert origin(earlier, later, save=encode(save)) == (EditMatch.STALE, 0)
+    assert origin(earlier, encode(later), save=save) == (EditMatch.STALE, 0)
 
 
 @each_form
 @pytest.mark.parametrize(("earlier", "later", "save"), TURNS.values(), ids=TURNS)
 def test_taking_turns_is_never_stale(earlier, later, save, encode):
-    assert origin(earlier, later, save=encode(save)).match is not Match.STALE
-    assert origin(earlier, encode(later), save=save).match is not Match.STALE
+    assert origin(earlier, later, save=encode(save)).match is not EditMatch.STALE
+    assert origin(earlier, encode(later), save=save).match is not EditMatch.STALE
 
 
 def test_a_code_page_matches_unicode():
     later = PLAN + "Käse für Zoë\n"
-    assert origin(PLAN, later, save=(later + VET).encode("cp1252")).match is Match.WHOLE
+    assert origin(PLAN, later, save=(later + VET).encode("cp1252")).match is EditMatch.WHOLE
 
 
 def test_only_a_save_with_all_added_lines_has_the_whole_edit():
-    assert origin(PLAN, PLAN + VET, save=PLAN + VET.replace("Rex", "Tom")).match is Match.PART
-    assert origin(PLAN + VET, PLAN, save="an export\n").match is Match.TIE
-    assert origin(PLAN, PLAN.replace("\n", "\r\n"), save=PLAN + VET).match is Match.TIE
+    assert origin(PLAN, PLAN + VET, save=PLAN + VET.replace("Rex", "Tom")).match is EditMatch.PART
+    assert origin(PLAN + VET, PLAN, save="an export\n").match is EditMatch.TIE
+    assert origin(PLAN, PLAN.replace("\n", "\r\n"), save=PLAN + VET).match is EditMatch.TIE
 
 
 def test_text_that_a_later_edit_restored_proves_nothing():
     versions = PLAN + VET, "milk and eggs\n" + PLAN, "milk and eggs\n" + PLAN + VET
-    assert origin(*versions, save=PLAN + VET + "hike\n") == (Match.STALE, 0)
+    assert origin(*versions, save=PLAN + VET + "hike\n") == (EditMatch.STALE, 0)
 
 
 def test_a_save_with_the_newest_edit_may_undo_an_older_one():

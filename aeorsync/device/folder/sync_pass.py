@@ -60,10 +60,9 @@ from aeorsync.device.folder.model.waits import LARGE_SHARE, OUTSIDE_LINK, Until,
 from aeorsync.device.folder.pair import ScanScope, SyncPair
 from aeorsync.device.folder.plan import deleted_directories, shared_folders
 from aeorsync.device.folder.plan.ignore_files_first import has_deleted_rules
-from aeorsync.device.folder.saves import stale_saves
 from aeorsync.device.folder.scan import same_file
 from aeorsync.device.folder.scan.ignore import Ignore, PathFilter
-from aeorsync.device.folder.stages import planning, waiting_deletions
+from aeorsync.device.folder.stages import planning, stale_saves, waiting_deletions
 from aeorsync.device.folder.stages.collect import ChangeCollector, Changes, is_of_directory
 from aeorsync.device.folder.stages.shares import check_shares
 from aeorsync.device.folder.stages.verify import VerifiedChanges, verify_changes

@@ -86,6 +86,9 @@ def test_equal_files_are_found_in_all_groups(ledger: Ledger) -> None:
     ledger.record_synced([("new/copy", state_of(7))])
     assert {path for path, _ in ledger.find_by_content(content_of(7))} == {"0/7", "new/copy"}
     assert ledger.duplicated_contents() == {content_of(7)}
+    inode = state_of(7).fingerprint.inode
+    assert ledger.has_file(content_of(7), inode)
+    assert not ledger.has_file(content_of(7), inode + 1)
 
 
 def test_lookups_do_not_read_all_rows(ledger: Ledger) -> None:
@@ -96,6 +99,7 @@ def test_lookups_do_not_read_all_rows(ledger: Ledger) -> None:
     assert ledger.recent.deletions(Side.LOCAL) == [gone]
     for lookup in (
         lambda: ledger.find_by_content(gone.content),
+        lambda: ledger.has_file(gone.content, 1),
         lambda: ledger.recent.deletions(Side.LOCAL),
     ):
         assert count_steps(ledger._db, lookup) < FILE_COUNT / 20

@@ -242,6 +242,14 @@ class Ledger(LedgerFile):
         )
         return [(local.join(row[0], row[2]), _to_synced_state(row[2:])) for row in rows]
 
+    def has_file(self, content: bytes, inode: int) -> bool:
+        """Whether a synced file has this content hash and this inode number."""
+        text = (
+            "SELECT 1 FROM entries JOIN folders ON id = folder"
+            " WHERE kind = 2 AND content = ? AND inode = ? LIMIT 1"
+        )
+        return bool(self.select(text, (content, inode)))
+
     def duplicated_contents(self) -> set[bytes]:
         """Return the content hashes that several synced files have. This reads all rows."""
         text = "SELECT content FROM entries WHERE kind = 2 GROUP BY +content HAVING count(*) > 1"

@@ -1,7 +1,7 @@
 """Records the versions that programs may still have open, and whether a download was read.
 
 When a download replaces a version that a program has used, the journal keeps that version
-(`OpenVersion`), and `saves.stale_saves` judges the next save with it. A further download adds the
+(`OpenVersion`), and `stages.stale_saves` judges the next save with it. A further download adds the
 version that it replaces, unless nobody has read that one. A record has no text, so a download
 costs little more. It ends when:
 

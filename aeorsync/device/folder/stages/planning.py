@@ -39,9 +39,9 @@ from aeorsync.device.folder.plan import (
     withheld,
 )
 from aeorsync.device.folder.plan.planner import UNCHANGED, Planner
-from aeorsync.device.folder.saves.stale_saves import find_doubtful_saves
 from aeorsync.device.folder.scan.ignore import PathFilter
 from aeorsync.device.folder.stages.collect import Changes
+from aeorsync.device.folder.stages.stale_saves import find_doubtful_saves
 from aeorsync.device.folder.stages.verify import VerifiedChanges
 from aeorsync.errors import StaleError
 from aeorsync.wire import limits
@@ -52,7 +52,7 @@ class PlanResult(msgspec.Struct, frozen=True):
 
     Attributes:
         skipped: Paths whose remote changes are ignored or blocked by a placeholder.
-        doubtful_saves: Paths whose uploads may need another base (`saves.stale_saves`).
+        doubtful_saves: Paths whose uploads may need another base (`stages.stale_saves`).
     """
 
     plan: Plan

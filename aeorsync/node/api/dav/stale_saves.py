@@ -21,9 +21,10 @@ from aeorsync.core.paths import TreePath
 from aeorsync.core.text_origin import (
     MAX_EARLIER_VERSIONS,
     MAX_TEXT_SIZE,
-    Match,
+    EditMatch,
     Text,
     find_origin,
+    is_certain_origin,
     parse_text,
 )
 from aeorsync.core.versions import UNMERGED_BASE, Content, Vector, Version, covers
@@ -87,18 +88,18 @@ def find_stale_save(
     if newest is None or not any(earlier):
         return None
     is_doubted = not is_read and any(one and one.author == call.intent.author for one in earlier)
-    match = Match.TIE
+    match = EditMatch.TIE
     if (saved := _read_text(call, save)) and (current := _read_text(call, newest.content)):
         texts = [(one, text) for one in earlier if one and (text := _read_text(call, one.content))]
         if texts:
             match, position = find_origin(saved, [*(text for _, text in texts), current])
-            if position < len(texts) and (match is Match.STALE or not is_read):
-                # The client may have a version that is no longer known.
-                is_dropped = position == 0 and len(earlier) == MAX_EARLIER_VERSIONS
-                is_certain = len(texts) == len(earlier) and not is_dropped
+            if position < len(texts) and (match is EditMatch.STALE or not is_read):
+                is_certain = is_certain_origin(position, compared=len(texts), known=len(earlier))
                 ancestor = texts[position][0].content.hash if is_certain else UNMERGED_BASE
                 return StaleSave(newest, ancestor)
-    return StaleSave(newest, UNMERGED_BASE) if is_doubted and match is not Match.WHOLE else None
+    return (
+        StaleSave(newest, UNMERGED_BASE) if is_doubted and match is not EditMatch.WHOLE else None
+    )
 
 
 def _read_text(call: Call, content: bytes | Content) -> Text | None:

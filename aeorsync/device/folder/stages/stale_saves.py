@@ -35,10 +35,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.core.text_origin import (
-    MAX_EARLIER_VERSIONS,
     MAX_TEXT_SIZE,
-    Match,
+    EditMatch,
     find_origin,
+    is_certain_origin,
     parse_text,
 )
 from aeorsync.core.times import NS_PER_S
@@ -133,7 +133,7 @@ class _Save:
         pending = None if synced.version else pair.ledger.pending_state(self.path)
         version = synced.version if pending is None else pending.version
         self._current = PastVersion(self.path, version, synced.content, synced.fingerprint.size)
-        self._record = self._find_record()
+        self._record = self._advance_record()
         self._data: bytes | None = None
         if self._record is not None and upload.fingerprint.size <= MAX_TEXT_SIZE:
             with suppress(AeorError, OSError):
@@ -173,8 +173,11 @@ class _Save:
             return replace(stale, base=record.base)
         return replace(stale, edited_from=origin.content)
 
-    def _find_record(self) -> OpenVersion | None:
-        """Return the path's record, unless the save cannot come from one of its versions."""
+    def _advance_record(self) -> OpenVersion | None:
+        """Store what becomes of the path's record after this save.
+
+        Return the record as it was, unless the save cannot come from one of its versions.
+        """
         bases, saved = self._pair.save_bases, self._upload.fingerprint
         record = bases.checked_record(self.path, self._synced)
         if record is None or (saved.size > MAX_TEXT_SIZE and not record.awaits_read):
@@ -196,20 +199,19 @@ class _Save:
 
     def _compare(
         self, record: OpenVersion, contents: dict[PastVersion, bytes]
-    ) -> tuple[Match, PastVersion | None]:
+    ) -> tuple[EditMatch, PastVersion | None]:
         """Return what the save's text shows, and the version that a stale save is made from."""
         latest = record.versions[-1]
         texts = {one: text for one, data in contents.items() if (text := parse_text(data))}
         save = None if self._data is None else parse_text(self._data)
         if save is None or self._current not in texts or texts.keys().isdisjoint(record.versions):
-            return Match.TIE, latest
+            return EditMatch.TIE, latest
         match, position = find_origin(save, list(texts.values()))
         origin = list(texts)[position]
         if origin not in record.versions:
-            return Match.TIE if match is Match.STALE else match, latest
-        # The program may have a version that is no longer known.
-        is_dropped = position == 0 and len(record.versions) >= MAX_EARLIER_VERSIONS
-        is_certain = all(one in texts for one in record.versions) and not is_dropped
+            return EditMatch.TIE if match is EditMatch.STALE else match, latest
+        compared = sum(one in texts for one in record.versions)
+        is_certain = is_certain_origin(position, compared=compared, known=len(record.versions))
         return match, origin if is_certain else None
 
     def _is_appended(self, record: OpenVersion) -> bool:
@@ -234,8 +236,7 @@ class _Save:
             content = self._hash() if known is None else known.hash
             if any(copy.content == content for copy in ledger.copies_of(self.path).values()):
                 return True
-            sources = ledger.find_by_content(content)
-            if any(source.fingerprint.inode == saved.inode for _, source in sources):
+            if ledger.has_file(content, saved.inode):
                 return True
             versions = () if self._record is None else self._record.versions
             is_undo = any(version.content == content for version in versions)
@@ -254,10 +255,10 @@ class _Save:
             return hash_file(handle, max_bytes)
 
 
-def _is_stale(record: OpenVersion, match: Match) -> bool:
+def _is_stale(record: OpenVersion, match: EditMatch) -> bool:
     """Apply the table in the module docstring."""
-    if match is Match.STALE:
+    if match is EditMatch.STALE:
         return True
-    if match is Match.WHOLE or not record.awaits_read:
+    if match is EditMatch.WHOLE or not record.awaits_read:
         return False
-    return record.is_overwritten or (match is Match.TIE and record.is_observed)
+    return record.is_overwritten or (match is EditMatch.TIE and record.is_observed)
