@@ -134,6 +134,17 @@ def test_deleting_leftovers_spares_what_was_written_since(a: Person, b: Person) 
     assert b.names == ["final", "final/x", "junk", "keep", "old", "old/new"]
 
 
+def test_deleting_leftovers_spares_an_edit_that_kept_the_date(a: Person, b: Person) -> None:
+    delete_and_rename(a, b)
+    delete_ledger(b)
+    b.sync()
+    file = b.path / "junk"
+    before = file.stat()
+    file.write_bytes(b"!" * before.st_size)
+    os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
+    assert delete_leftovers(b).kept == ["junk"]
+
+
 def test_a_leftover_that_the_server_has_again_is_synced_and_not_deleted(a, b) -> None:
     delete_and_rename(a, b)
     delete_ledger(b)

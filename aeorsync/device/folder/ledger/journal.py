@@ -607,8 +607,8 @@ class Journal:
         """The current paths of moved deselected directories, each with its pattern."""
         self.stale_copies = PathRecords(texts, "stale", json_codec(tuple[str, str]))
         """Leftovers that release 0.6.0 was about to delete (`local_checks.state_reset`)."""
-        self.leftovers = PathRecords(texts, "leftover", json_codec(tuple[int, int]))
-        """Entries that may have been deleted on the server, with size and modification time."""
+        self.leftovers = PathRecords(texts, "leftover", json_codec(tuple[int, int, int]))
+        """Entries that may have been deleted on the server, with size, mtime and ctime."""
         self.missing = PathRecords(texts, "missing", TEXT_CODEC)
         """Missing paths that an outdated record had synced (`guard.unsent_deletions`)."""
         self.open_versions = PathRecords(texts, "open", json_codec(OpenVersion))

@@ -65,7 +65,7 @@ def add_suspects(ledger: Ledger, fingerprints: Mapping[str, Fingerprint]) -> Non
     with ledger.transaction():
         ledger.forget(fingerprints)
         ledger.journal.leftovers.update(
-            {path: (one.size, one.mtime_ns) for path, one in fingerprints.items()}
+            {path: (one.size, one.mtime_ns, one.ctime_ns) for path, one in fingerprints.items()}
         )
 
 

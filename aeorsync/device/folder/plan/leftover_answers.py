@@ -53,8 +53,11 @@ def delete_leftovers(folder: Path, ledger: Ledger, top: str = "") -> DeletedLeft
     if not listed:
         return DeletedLeftovers([], [])
     with SafeRoot(folder, journal.tag or "", identity.stored_id(ledger)) as root:
-        deepest_first = sorted(listed, reverse=True)
-        gone = {path for path in deepest_first if _delete_unchanged(root, path, listed[path])}
+        # Compare all of them first, because deleting a hard link changes the ctime of the others.
+        unchanged = [path for path, stamp in listed.items() if _is_unchanged(root, path, stamp)]
+        gone = {
+            path for path in sorted(unchanged, reverse=True) if _delete(root, path, listed[path])
+        }
         root.sync()
     with ledger.transaction():
         ledger.detect_external_writes()
@@ -68,12 +71,18 @@ def delete_leftovers(folder: Path, ledger: Ledger, top: str = "") -> DeletedLeft
     )
 
 
-def _delete_unchanged(root: SafeRoot, path: str, stamp: tuple[int, int]) -> bool:
+def _is_unchanged(root: SafeRoot, path: str, stamp: tuple[int, int, int]) -> bool:
+    """Whether an entry is missing, or as it was. The ctime shows an edit that kept the date."""
+    now = root.fingerprint(path)
+    return now is None or (now.size, now.mtime_ns, now.ctime_ns) == stamp
+
+
+def _delete(root: SafeRoot, path: str, stamp: tuple[int, int, int]) -> bool:
     """Delete an empty directory, or a file of this size and date. Return whether it is gone."""
     fingerprint = root.fingerprint(path)
     if fingerprint is None:
         return not root.exists(path)
-    if (fingerprint.size, fingerprint.mtime_ns) != stamp:
+    if (fingerprint.size, fingerprint.mtime_ns) != stamp[:2]:
         return False
     with root.open_parent(path) as (directory, name):
         if fingerprint.is_folder:
