@@ -7,17 +7,20 @@ of adjacent words. A save is closer to the version with which it shares more of 
     --------                                                    ------------
     has most of what the edit removed, and less that it added   the earlier version
     has every line that the edit added                          the later version
+    has other words in place of a short added line              the earlier version
     has most of the edit's new words, or adds mainly its lines  the later version
     lacks text that the edit inserted, and keeps the rest       the earlier version
     changes the same words as the edit, or replaces everything  either
 
 Words that the earlier version already has prove nothing, and neither does a word without one of
-its neighbors. Line endings, trailing spaces and the encoding are ignored. Marks are compared as
-sets, without aligning the texts, so the cost is linear in their size.
+its neighbors. A corrected spelling is not another word. Line endings, trailing spaces and the
+encoding are ignored. Marks are compared as sets, without aligning the texts, so the cost is linear
+in their size.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
+from difflib import get_close_matches
 from enum import Enum, auto
 from functools import cached_property
 from itertools import chain, pairwise
@@ -34,6 +37,11 @@ MAX_EARLIER_VERSIONS: Final = 8
 """How many earlier versions are worth comparing with one save."""
 _MIN_QUOTED_WORDS: Final = 12
 """Two people do not write whole lines with this many words independently."""
+_MIN_SHARED_PAIRS: Final = 3
+"""Two people often begin their new lines alike, as in "call the …", but rarely for longer."""
+_MAX_RESPELLED_LENGTH: Final = 40
+_MAX_RESPELLING_CANDIDATES: Final = 100
+_MIN_SPELLING_SIMILARITY: Final = 0.8
 _LINE_END: Final = "\n"
 _UNSPACED: Final = "\u0e00-\u0eff\u3040-\u9fff"
 """Scripts without spaces between words. Each character counts as a word."""
@@ -180,14 +188,33 @@ def _compare(earlier: Text, later: Text, save: Text) -> EditMatch:
     if added.saved_lines == added.lines:
         keeps_the_rest = later.line_counts <= save.line_counts or _is_similar(later, save)
         return EditMatch.WHOLE if added.lines or keeps_the_rest else EditMatch.TIE
+    return _compare_partial(earlier, later, save, added, removed)
+
+
+def _compare_partial(
+    earlier: Text, later: Text, save: Text, added: _Difference, removed: _Difference
+) -> EditMatch:
+    """Judge a save that lacks a line that the edit added."""
+    own_lines = save.line_counts - earlier.line_counts
+    is_short_insertion = not removed.lines and _count_words(added.lines) < _MIN_QUOTED_WORDS
+    is_respelled = False
+    if is_short_insertion and not added.saved_lines and _is_similar(earlier, save):
+        theirs, ours = (
+            _find_words_without_numbers(added.lines),
+            _find_words_without_numbers(own_lines),
+        )
+        missing, new = theirs - ours, ours - theirs
+        is_respelled = _are_respelled(missing, new)
+        if missing and new and not is_respelled and len(added.saved_pairs) < _MIN_SHARED_PAIRS:
+            return EditMatch.STALE
 
     saved_words = added.words.intersection(chain.from_iterable(added.saved_pairs))
     share = max(len(saved_words) / max(len(added.words), 1), added.saved_share)
     quoted = _count_words(added.saved_lines)
-    is_mainly_quoted = 2 * quoted > _count_words(save.line_counts - earlier.line_counts)
+    is_mainly_quoted = 2 * quoted > _count_words(own_lines)
     if 2 * share > 1 or is_mainly_quoted or quoted >= _MIN_QUOTED_WORDS:
         return EditMatch.PART
-    if 2 * share == 1:
+    if 2 * share == 1 or is_respelled:
         return EditMatch.TIE
 
     has_more_words = len(later.words) > len(earlier.words) + 1 and not removed.words
@@ -200,6 +227,23 @@ def _is_similar(one: Text, other: Text) -> bool:
     """Whether two texts share half of the shorter one."""
     shorter = min(len(one.word_pairs), len(other.word_pairs))
     return 2 * len(one.word_pairs & other.word_pairs) >= max(shorter, 1)
+
+
+def _are_respelled(missing: Collection[str], new: Collection[str]) -> bool:
+    """Whether there are missing words, and each resembles one of a few new ones."""
+    if not missing or len(new) > _MAX_RESPELLING_CANDIDATES:
+        return False
+    candidates = [word.casefold() for word in new if len(word) <= _MAX_RESPELLED_LENGTH]
+    return all(
+        word.isalpha()  # "task1" and "task2" are different things
+        and len(word) <= _MAX_RESPELLED_LENGTH
+        and get_close_matches(word.casefold(), candidates, 1, _MIN_SPELLING_SIMILARITY)
+        for word in missing
+    )
+
+
+def _find_words_without_numbers(lines: Iterable[str]) -> set[str]:
+    return {word for word in _WORD.findall(" ".join(lines)) if not word[0].isdigit()}
 
 
 def _count_words(lines: Iterable[str]) -> int:

@@ -10,6 +10,8 @@ from aeorsync.core.text_origin import MAX_TEXT_SIZE, EditMatch, find_origin, par
 PLAN = "Monday: pack\nTuesday: drive\nWednesday: rest\n"
 VET = "Call the vet about Rex\n"
 LIST = "- [ ] buy bread\n- [x] buy tea\n- [ ] buy rice\n"
+COSTS = "day,what,euros\n2027-01-03,food,9\n2027-01-04,rent,700\n"
+IMPORT = "from app.models import "
 PROSE = "We leave at dawn and take the coast road.\n\nThe ferry is booked.\n\nBring a coat.\n"
 PARAGRAPHS = PROSE.removesuffix("\n").split("\n\n")
 MOVED = "\n\n".join([*PARAGRAPHS[1:], PARAGRAPHS[0]]) + "\n"
@@ -27,6 +29,23 @@ STALE_SAVES = {
     "both append": (PLAN, PLAN + VET, PLAN + "Thursday: hike\n"),
     "both append similar lines": (PLAN, PLAN + VET, PLAN + "Call the plumber\n"),
     "both append to a list": (LIST, LIST + "- [ ] buy milk\n", LIST + "- [ ] buy eggs\n"),
+    "both begin an item alike": (
+        LIST,
+        LIST + "- [ ] call the dentist\n",
+        LIST + "- [ ] call the plumber\n",
+    ),
+    "both add two words": (PLAN, PLAN + "buy butter\n", PLAN + "buy jam\n"),
+    "both add a row for today": (
+        COSTS,
+        COSTS + "2027-01-05,food,12\n",
+        COSTS + "2027-01-05,fuel,30\n",
+    ),
+    "both add an import": (
+        IMPORT + "Base\n",
+        f"{IMPORT}Base\n{IMPORT}User\n",
+        f"{IMPORT}Base\n{IMPORT}Order\n",
+    ),
+    "both add a numbered word": (PLAN, PLAN + "task1\n", PLAN + "task2\n"),
     "both append to a log": ("run 1\n", "run 1\nrun 2\n", "run 1\nrun 3\n"),
     "both tick an item": (
         LIST,
@@ -72,6 +91,10 @@ TURNS = {
     "correcting their time": (PLAN, PLAN + "Dinner 19:30\n", PLAN + "Dinner 20:00\n"),
     "correcting what they filled in": ("Budget:\n", "Budget: 500\n", "Budget: 550\n"),
     "correcting their cell": ("a,1,2\n", "a,1,2\nb,30,40\n", "a,1,2\nb,30,41\n"),
+    "correcting their typo": (LIST, LIST + "- [ ] buter\n", LIST + "- [ ] butter\n"),
+    "capitalizing their word": (LIST, LIST + "- [ ] butter\n", LIST + "- [ ] Butter\n"),
+    "shortening their line": (PLAN, PLAN + "buy fresh butter\n", PLAN + "buy butter\n"),
+    "changing a name in their sentence": (PLAN, PLAN + VET, PLAN + VET.replace("Rex", "Max")),
     "rewording their line": (PLAN, PLAN + VET, PLAN + "Ask the vet about Rex on Monday\n"),
     "rewriting the line that they changed": (
         PLAN,
