@@ -552,7 +552,8 @@ def test_no_link_serves_the_other_file_after_a_swap_between_two_folders(
     move(ada, "files/diary.txt", "Documents/offer.txt")
     move(ada, "aside", "files/diary.txt")
     for name in order:
-        sync_alone(ada, name)
+        # The older file takes the place of a newer one, which is therefore kept as a conflict.
+        sync_alone(ada, name, Exit.CONFLICTS if name == "files" else Exit.OK)
     assert [server.read(path) for path in paths] == [b"diary", b"offer"]
     assert visit(server, links["/Ada/Documents/offer.txt"]) != b"diary"
     assert visit(server, links["/Ada/diary.txt"]) != b"offer"

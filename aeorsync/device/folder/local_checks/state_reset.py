@@ -142,10 +142,7 @@ def discard_unreliable(
     with ledger.transaction():
         if reasons.remote_deletes_enabled or reasons.has_stale_copies:
             _discard_unapplied_deletions(ledger, reasons, {found.path for found in known})
-        ledger.forget(found.path for found in lost)
-        for found in lost:
-            if found.copy is not None:
-                ledger.drop_copy(found.path)
+        _forget_with_copies(ledger, lost)
         if reasons.age is RelativeAge.LEDGER_OLDER and not reasons.local_deletes_enabled:
             journal.missing.update(
                 {x.path: x.synced.version or x.synced.content.hex() for x in gone if x.synced}
@@ -159,6 +156,13 @@ def discard_unreliable(
         journal.unreported_changes.clear()
         ledger.clear_pending(ledger.pending_paths())
         journal.request_listing()
+
+
+def _forget_with_copies(ledger: Ledger, changes: Collection[LocalChange]) -> None:
+    ledger.forget(found.path for found in changes)
+    for found in changes:
+        if found.copy is not None:
+            ledger.drop_copy(found.path)
 
 
 def _discard_unapplied_deletions(
@@ -242,11 +246,16 @@ async def adopt_outdated_files(
         remaining[path] = replace(files[path], content=content, is_unread=False)
     # An old version of a deleted file may have been put back, so it must not be deleted.
     if deleted := {path for path in older - copies if remote_states[path] is None}:
-        fingerprints = {path: one for path in deleted if (one := files[path].fingerprint)}
-        await blocking.run(withheld_paths.add_suspects, context.ledger, fingerprints)
-        remaining |= {path: replace(remaining[path], synced=None) for path in deleted}
+        remaining |= await _make_suspects(context.ledger, [remaining[path] for path in deleted])
     deletions = await record_as_outdated(context, remaining, older - deleted, remote_states)
     return remaining, deletions
+
+
+async def _make_suspects(ledger: Ledger, files: Collection[LocalChange]) -> LocalChanges:
+    """Leave files to `guard.leftovers`. Return their changes without the synced state."""
+    fingerprints = {file.path: file.fingerprint for file in files if file.fingerprint}
+    await blocking.run(withheld_paths.add_suspects, ledger, fingerprints)
+    return {file.path: replace(file, synced=None) for file in files}
 
 
 async def _find_unrecorded_copies(

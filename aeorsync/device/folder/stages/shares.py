@@ -46,17 +46,19 @@ async def check_shares(
     may_have_changed = is_full and (pair.scope.is_home or bool(pair.shares))
     if missing or may_have_changed:
         await _update_shares(server, pair)
-    options = pair.options
-    sends_deletions = pair.may_upload and options.delete_remote and not options.restore
-    if not missing or not sends_deletions:
+    if not missing or not _sends_deletions(pair):
         return False
     removed = await blocking.run(_find_removed, pair, missing)
     if is_full:  # otherwise the full pass that follows brings them back
         for share in removed:
-            if not options.dry_run:
+            if not pair.options.dry_run:
                 await _restore_on_server(server, context, share)
             await blocking.run(_download_again, context, share, changes)
     return bool(removed)
+
+
+def _sends_deletions(pair: SyncPair) -> bool:
+    return pair.may_upload and pair.options.delete_remote and not pair.options.restore
 
 
 def convert_to_home(folder: Path, ledger: Ledger, *, is_new_here: bool) -> None:

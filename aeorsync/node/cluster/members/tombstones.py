@@ -191,20 +191,16 @@ class TombstoneCollector:
         replies = self._polls.read_replies()
         with self._repository.view() as view:
             acks = self._members.acks(view)
-            ours = dict(acks[self._node].vector) if self._node in acks else None
-            is_retracted = ours is not None and not is_subset(ours, known)
+            ours = dict(acks[self._node].vector) if self._node in acks else {}
+            is_retracted = not is_subset(ours, known)
             vectors = acknowledged_knowledge(acks, members, known)
             for key, data in view.tombstones(system=True):
                 if was_limited and not is_awaited:
-                    is_awaited = self._is_content_awaited(key, data, known, ours or {})
+                    is_awaited = self._is_content_awaited(key, data, known, ours)
                 if key.startswith(REPLACED):
                     continue  # `storage.maintenance.thinning` removes them
                 entry = decode_entry(data)
-                if (
-                    not is_tombstone(entry)
-                    or deleted_at_ms(entry) > limit
-                    or not knows_all_ancestors(known, entry)
-                ):
+                if not (_is_expired_tombstone(entry, limit) and knows_all_ancestors(known, entry)):
                     continue
                 if all(knows_all_versions(vector, entry) for vector in vectors):
                     droppable.append((key, entry))
@@ -212,7 +208,7 @@ class TombstoneCollector:
                         break
                     continue
                 waiting += 1
-                is_awaited = is_awaited or not knows_all_versions(ours or {}, entry)
+                is_awaited = is_awaited or not knows_all_versions(ours, entry)
                 if replies and len(pollable) < MAX_POLLED and key not in self._polls.retained_keys:
                     unaware = _unaware_members(members, vectors, entry)
                     if self._node not in unaware and can_poll(unaware, everybody, replies):
@@ -252,6 +248,10 @@ class TombstoneCollector:
         vector = to_vector(known)
         if vector is not None:
             self._members.acknowledge(Ack(self._node, self._wall.now_ms(), vector))
+
+
+def _is_expired_tombstone(entry: Entry, limit_ms: int) -> bool:
+    return is_tombstone(entry) and deleted_at_ms(entry) <= limit_ms
 
 
 def _unaware_members(

@@ -171,11 +171,15 @@ class _PartitionTally:
                     sizes.append(size)
             self.overdue.add(group, sizes)
 
-        starts = {then for one in waits.values() for then in (one.path_since, one.content_since)}
-        deadlines = (then + SETTLE_S for then in starts.union(self.kept_up_at.values()))
-        self.recount_at = min((one for one in deadlines if one > now), default=math.inf)
+        self.recount_at = self._find_next_deadline(waits.values(), now)
         self.waits = b"".join(_WAIT.pack(*wait) for wait in waits.values())
         self.inputs = partition, buckets, members
+
+    def _find_next_deadline(self, waits: Iterable[_Wait], now: float) -> float:
+        """Return when the counts can change although the inputs do not."""
+        starts = {then for one in waits for then in (one.path_since, one.content_since)}
+        deadlines = (then + SETTLE_S for then in starts.union(self.kept_up_at.values()))
+        return min((one for one in deadlines if one > now), default=math.inf)
 
     def _continue_waits(self, at_risk: Iterable[_File], now: float) -> dict[bytes, _Wait]:
         """Return the wait of each file at risk, by its fingerprint."""
