@@ -15,6 +15,7 @@ from aeorsync.node.api.state import damaged_files
 from aeorsync.node.api.state.backups import BackupMonitor
 from aeorsync.node.storage.backup.state import BackupState, write_state
 from aeorsync.node.storage.content import files as content_files
+from aeorsync.node.storage.maintenance.scrub import scrub
 from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.node_reports import NodeReport
 from aeorsync.wire.peer_states import PeerState, SyncStatus
@@ -24,6 +25,7 @@ from tests.storage.stores import flip_bit, pack_files
 from tests.support.api.bindings import READ, Holder, delete, move, put
 from tests.support.api.nodes import NodeClient, Start
 from tests.support.api.people import sign_in
+from tests.support.storage.rot import rot
 from tests.support.timing.clock import FakeClock
 
 DAY_MS = 86_400_000
@@ -97,6 +99,32 @@ def test_a_damaged_file_is_listed_until_it_is_fixed(
         delete(call, "/moved.txt")
     else:
         put(call, "/moved.txt", text=CONTENT if fix == "upload" else "newer")
+    assert attention(call) == []
+
+
+@pytest.mark.parametrize("kept_as", ["snapshot keep", "replaced", "deleted"])
+@pytest.mark.parametrize("end", ["upload", "week"])
+def test_damaged_history_is_listed_until_it_is_repaired_or_a_week_is_over(
+    start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kept_as: str, end: str
+) -> None:
+    call = start(tmp_path / "node")
+    put(call, "/tax.txt", text=CONTENT)
+    is_in_snapshot = kept_as == "snapshot keep"
+    if is_in_snapshot:
+        call.json("POST", "/versions/snapshots", json={"name": "keep"})
+    if kept_as == "deleted":
+        delete(call, "/tax.txt")
+    else:
+        put(call, "/tax.txt", text="newer")
+    rot(tmp_path / "node", CONTENT.encode())
+    scrub(call.repository)
+    (entry,) = attention(call)
+    assert entry["id"] == "files-damaged"
+    assert f" /tax.txt ({kept_as if is_in_snapshot else 'old version'})" in entry["text"]
+    if end == "upload":
+        put(call, "/found.txt", text=CONTENT)
+    else:
+        monkeypatch.setattr(content_files, "LOST_RETENTION_MS", -1)
     assert attention(call) == []
 
 

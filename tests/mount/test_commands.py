@@ -449,7 +449,7 @@ def test_forget_keeps_a_file_whose_copy_on_the_server_has_rotted(
     node.put(f"{root}/a.txt", b"an edit does not make the cached version precious")
     rot(node.data, photo)
     refusal = prepared.run("mount", "forget", prepared.path, code=Exit.PROBLEMS).stderr
-    assert "only on this disk: photo.jpg." in " ".join(refusal.split())
+    assert "has damaged or lost these files: photo.jpg." in " ".join(refusal.split())
 
 
 # Private folders and the past

@@ -18,6 +18,7 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import TreePath
 from aeorsync.core.plurals import format_count
 from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.download.free_space import DAMAGED_ON_SERVER
 from aeorsync.device.folder.guard import holds
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.ledger.registry import StatusRecord
@@ -206,8 +207,11 @@ def _explain_unconfirmed_files(state: MountState) -> str:
             f"The server could not confirm that it has the files on this disk: {cause}. {advice}"
         )
     in_conflict = {*copies, *(copy.path for copy in copies.values())}
-    if paths := [one.path for one in local_only if one.path not in in_conflict] + unproven:
+    kept = [one for one in local_only if one.path not in in_conflict]
+    if paths := [one.path for one in kept if one.why != DAMAGED_ON_SERVER]:
         return f"Some files may exist only on this disk: {list_some(paths)}. {advice}"
+    if paths := [one.path for one in kept] + unproven:
+        return f"The server has damaged or lost these files: {list_some(paths)}. {advice}"
     return ""
 
 

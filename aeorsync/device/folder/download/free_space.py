@@ -45,6 +45,7 @@ from aeorsync.wire.sync import ClientVersion
 _FILES_PER_CHECK: Final = 500
 _NOT_ON_SERVER: Final = "the server does not have it"
 _DIFFERS: Final = "it differs from the server's version"
+DAMAGED_ON_SERVER: Final = "the server's copy is damaged or incomplete"
 
 
 class KeptFile(msgspec.Struct, frozen=True):
@@ -349,7 +350,7 @@ def _find_server_problem(state: RemoteState, missing: set[bytes]) -> str:
     if state.losers:
         return "it is in conflict"
     if _lacks_chunks(state, missing):
-        return "the server's copy is damaged or incomplete"
+        return DAMAGED_ON_SERVER
     return ""
 
 

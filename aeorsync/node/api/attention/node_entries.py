@@ -3,7 +3,7 @@
 id                      listed while
 packs-lost              the node lacks packs that it was started without
 database-damaged        a check since the node started met a damaged record
-files-damaged           a current file needs a chunk that was found damaged
+files-damaged           a file, or else a snapshot or an old version, needs a damaged chunk
 ordinary-files-damaged  the disk has damaged blocks that an ordinary file shared with the node
 quorum-lost             writes are rejected for lack of other nodes
 disk-full               the data folder's disk is over 90% full, or read-only
@@ -27,7 +27,9 @@ An entry's text says if its command must run on the server. A command with ``-D`
 server's shell, and any other has POSIX quoting.
 """
 
+import sys
 import threading
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
@@ -39,7 +41,11 @@ from aeorsync.node.api.state.data_disk import describe_full_disk, disk_used_frac
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.cluster.members.absence import describe_pending
 from aeorsync.node.storage.maintenance.eviction import describe_blocked_uploads
-from aeorsync.node.storage.maintenance.scrub import find_files_with_chunks
+from aeorsync.node.storage.maintenance.scrub import (
+    find_files_with_chunks,
+    find_history_with_chunks,
+)
+from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.store.embedded import EmbeddedStore
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import command_line
@@ -79,7 +85,7 @@ def _lost_packs(node: Node) -> AttentionItem | None:
 
 def _damaged_data(node: Node) -> AttentionItem | None:
     damage = node.feature_state(DamagedFiles)
-    paths = list(damage.find(node.repository, node.wall.monotonic()))
+    files = damage.find(node.repository, node.wall.monotonic())
     if damage.is_database_damaged:
         text = (
             "The node's database is damaged, so some files may be unreadable. Check its disk. "
@@ -87,13 +93,27 @@ def _damaged_data(node: Node) -> AttentionItem | None:
         )
         command = command_line("verify", "-D", node.folder or "DATA")
         return AttentionItem(id="database-damaged", kind="damage", text=text, command=command)
-    if not paths:
-        return None
-    names = _name_files(paths)
+    history = node.feature_state(DamagedHistory)
+    if not files:
+        return _damaged_history(history.list_unreported(node))
+    history.reported = set[bytes]().union(history.reported, *files.values())
+    names = _name_files([*files])
     text = (
         f"The node has damaged data in {names}. Check its disk, and start any node that is off, "
         "since it may have a good copy. So may the backup's disk, or a device that syncs the "
         "file: connect them. Otherwise upload the file again, or delete it on all nodes."
+    )
+    return AttentionItem(id="files-damaged", kind="damage", text=text)
+
+
+def _damaged_history(paths: list[str]) -> AttentionItem | None:
+    if not paths:
+        return None
+    text = (
+        f"The node has damaged data in {_name_files(paths)}. Current files are not affected. "
+        "Check its disk, and connect any node or backup disk that may have a good copy, or upload "
+        "that content under any name. Otherwise it cannot be restored. This entry ends when the "
+        "data is repaired or no longer kept, or after a week."
     )
     return AttentionItem(id="files-damaged", kind="damage", text=text)
 
@@ -103,13 +123,14 @@ def _name_files(paths: list[str]) -> str:
     return f"{names} and others" if len(paths) > _MAX_NAMED_FILES else names
 
 
-class DamagedOrdinaryFiles:
-    """Finds the files with damaged blocks by a walk of the tree. Blocking and thread-safe.
+class _ChunkSearch:
+    """Finds the files with damaged chunks by a walk of the tree. Blocking and thread-safe.
 
     It remembers the last walk. A node without such damage never walks.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, find: Callable[[Repository, frozenset[bytes]], list[str]]) -> None:
+        self._find = find
         self._lock = threading.Lock()
         self._chunks: frozenset[bytes] = frozenset()
         self._seq = 0
@@ -131,10 +152,40 @@ class DamagedOrdinaryFiles:
         seq, began_s = node.repository.head.seq, node.wall.monotonic()
         if chunks == self._chunks and (seq == self._seq or began_s < self._next_walk_s):
             return
-        self._paths = sorted(find_files_with_chunks(node.repository, chunks))
+        self._paths = sorted(self._find(node.repository, chunks))
         self._chunks, self._seq = chunks, seq
         walk_s = node.wall.monotonic() - began_s
         self._next_walk_s = began_s + max(_MIN_WALK_INTERVAL * walk_s, 1)
+
+
+class DamagedOrdinaryFiles(_ChunkSearch):
+    """Finds the ordinary files that shared a damaged block with the node."""
+
+    def __init__(self) -> None:
+        super().__init__(find_files_with_chunks)
+
+
+class DamagedHistory(_ChunkSearch):
+    """Finds the snapshots and old versions that need a lost chunk.
+
+    Attributes:
+        reported: Chunks that were reported for a current file. Replacing or deleting that file
+            ends the entry, although it becomes an old version.
+    """
+
+    def __init__(self) -> None:
+        super().__init__(find_history_with_chunks)
+        self.reported: set[bytes] = set()
+
+    def list_unreported(self, node: Node) -> list[str]:
+        """Describe the past files that need a lost chunk, other than a `reported` one."""
+        try:
+            lost = frozenset(node.repository.lost_chunks.list_to_fetch(sys.maxsize))
+        except CorruptError, UnavailableError, OSError:
+            return self._paths  # keep what is known
+        self.reported = self.reported & lost
+        chunks = lost - self.reported
+        return self.list_paths(node, chunks) if chunks else []
 
 
 def _damaged_ordinary_files(node: Node) -> AttentionItem | None:

@@ -11,16 +11,19 @@ checks more, but requires a stopped node.
 from collections.abc import Callable, Iterator
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
-from itertools import islice
+from itertools import chain, islice
 
 from aeorsync.core.dicts import group_pairs
 from aeorsync.core.hashing import node_id
 from aeorsync.core.paths import from_key
+from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.core.versions import decode_entry, references
 from aeorsync.errors import CorruptError
 from aeorsync.node.storage.content.files import FileReader, LostChunkError, NonQuarantiningSource
 from aeorsync.node.storage.repository import Repository
+from aeorsync.node.storage.snapshots.snapshots import retained_trees
 from aeorsync.node.storage.store.checking import check_in_order, quarantine_indexed
+from aeorsync.node.storage.tree.snapshot_records import history_owner_key
 from aeorsync.node.storage.tree.views import is_system_key
 from aeorsync.runtime.progress import Progress, ignore_progress
 
@@ -100,6 +103,42 @@ def find_files_with_chunks(repository: Repository, ids: AbstractSet[bytes]) -> l
     return found[:MAX_FILES]
 
 
+def find_history_with_chunks(repository: Repository, ids: AbstractSet[bytes]) -> list[str]:
+    """Describe up to `MAX_FILES` past files that contain one of the chunks. Reads no content."""
+    in_snapshots = (
+        f"{from_key(key)} ({tree.name})"
+        for tree in retained_trees(repository)
+        if not tree.is_tombstone_tree and repository.has_trees((tree.root, EMPTY_ROOT))
+        for key, data in _entries_only_in(repository, tree.root)
+        if not (is_system_key(key) or ids.isdisjoint(_list_chunks(repository, data)))
+    )
+    old_versions = (
+        f"{from_key(owner)} (old version)"
+        for key, data in _list_tombstones(repository)
+        if not is_system_key(owner := history_owner_key(key))
+        and not ids.isdisjoint(_list_chunks(repository, data, with_deleted=True))
+    )
+    return list(dict.fromkeys(islice(chain(in_snapshots, old_versions), MAX_FILES)))
+
+
+def _entries_only_in(repository: Repository, root: bytes) -> Iterator[tuple[bytes, bytes]]:
+    with repository.view() as view:
+        for key, _, data in repository.diff_trees(view.head.root, root):
+            if data is not None:
+                yield key, data
+
+
+def _list_tombstones(repository: Repository) -> Iterator[tuple[bytes, bytes]]:
+    after = b""
+    while True:
+        with repository.view() as view:
+            items = list(islice(view.tombstones(system=True, after=after), _STEP))
+        if not items:
+            return
+        yield from items
+        after = items[-1][0]
+
+
 def _scrub_nodes(
     repository: Repository, found: ScrubResult, progress: Progress, check: Callable[[], None]
 ) -> None:
@@ -166,11 +205,13 @@ def _list_required_chunks(repository: Repository, key: bytes, data: bytes) -> It
     return names
 
 
-def _list_chunks(repository: Repository, data: bytes) -> Iterator[bytes]:
+def _list_chunks(
+    repository: Repository, data: bytes, *, with_deleted: bool = False
+) -> Iterator[bytes]:
     """Yield the chunks of an entry's files, and their lost manifest pieces."""
     reader = FileReader(NonQuarantiningSource(repository.store))
     for version in decode_entry(data).versions:
-        if not version.is_live_file:
+        if not (version.is_file if with_deleted else version.is_live_file):
             continue
         try:
             yield from (name for _, name, _ in reader.references(version.content))
