@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 
+from aeorsync.client.blocking import Client, PrivateFolder
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.hashing import HASH_SIZE, chunk_id
 from aeorsync.core.paths import parse
@@ -14,6 +15,7 @@ from aeorsync.core.reconcile import Direction
 from aeorsync.device.folder.disk import file_content
 from aeorsync.device.folder.model.options import Options
 from aeorsync.device.folder.observe import forgeries
+from aeorsync.errors import AeorError
 from tests.folder.scenarios import NO_DELETE_LIMIT, Person, record_calls
 from tests.support.folders.synced_folders import delete_ledger
 from tests.support.nodes.processes import NodeProcess
@@ -114,6 +116,24 @@ def test_a_private_file_is_repaired(
     assert not bo.sync().problems
     assert (bo.path / "day").read_bytes() == content
     assert ada.names == bo.names == ["day"]
+
+
+def test_a_damaged_private_version_is_not_restored(node: NodeProcess, tmp_path: Path) -> None:
+    diary = PrivateFolderSetup(node, "/diary", tmp_path)
+    ada = diary.add_device()
+    (ada.path / "day").write_bytes(seeded_bytes(LARGE))
+    ada.sync()
+    piece = node.request("GET", f"/blobs/{diary.chunks('day')[-2].hex()}").content
+    (ada.path / "day").write_bytes(b"good")
+    ada.sync()
+    rot(node.data, piece)
+
+    with Client(node.url, node.key) as client:
+        private = PrivateFolder(client, "/diary", diary.key.secret)
+        (old,) = private.history("/diary/day").kept
+        with pytest.raises(AeorError, match="/diary/day"):
+            private.restore("/diary/day", version=old.version)
+        assert private.read("/diary/day") == b"good"
 
 
 def test_the_losing_side_of_a_conflict_is_sent_from_its_copy(

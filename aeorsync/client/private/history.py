@@ -54,6 +54,7 @@ from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
+    CorruptError,
     FolderMismatchError,
     NotFoundError,
     UnavailableError,
@@ -540,10 +541,15 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         if entry.target is not None:
             return CommitLink(path=path, target=entry.target, base=base, mtime_ns=entry.mtime_ns)
         pieces = await self.store.verified_pieces(sealed)
-        missing_ids = await self._server.check(pieces.ids)
+        missing_ids = await self._server.find_unreadable(pieces.ids)
+        missing_ids.update(await self._server.check(pieces.ids))
         for at in range(0, len(pieces.ids), PIECES_PER_FETCH):
             if not missing_ids.isdisjoint(some := pieces.ids[at : at + PIECES_PER_FETCH]):
-                fetched = await pieces.fetch(range(at, at + len(some)))
+                try:
+                    fetched = await pieces.fetch(range(at, at + len(some)))
+                except CorruptError as error:
+                    text = f"the content to restore {path} is damaged; nothing was changed"
+                    raise CorruptError(text) from error
                 await self._server.send_chunks(list(map(as_chunk, fetched)))
         return CommitFile(
             path=path,

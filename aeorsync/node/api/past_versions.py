@@ -1,14 +1,16 @@
-"""Describes past and discarded versions, and fetches their data from peers."""
+"""Describes past and discarded versions, and reads or fetches their data for a restore."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 
 from aeorsync.core.auth.access import Access
 from aeorsync.core.merge import discarded_versions
 from aeorsync.core.paths import TreePath, to_key
+from aeorsync.core.plurals import join_first
 from aeorsync.core.versions import Content, Version, kind_name
-from aeorsync.errors import UnavailableError
+from aeorsync.errors import CorruptError, UnavailableError
+from aeorsync.node.api.bodies.streaming import with_recovery
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.storage.commit import replaced_versions
 from aeorsync.node.storage.commit.draft import Draft
@@ -18,6 +20,7 @@ from aeorsync.runtime import blocking, command_lines
 from aeorsync.wire.conflicts import RetainedVersion
 
 _BATCH_SIZE = 200
+_MAX_NAMED_FILES = 5
 
 
 def with_discarded_versions[T](
@@ -73,10 +76,29 @@ def describe_past_version(path: TreePath, found: PastVersion) -> RetainedVersion
     )
 
 
-async def require_contents(node: Node, find: Callable[[], Iterable[Content]]) -> None:
-    """Fetch the contents that ``find`` returns, and fail if any are unavailable."""
-    if await fetch_missing_contents(node, find):
-        raise content_unavailable_error()
+async def require_contents(
+    node: Node, find: Callable[[], Iterable[tuple[TreePath, Content]]]
+) -> None:
+    """Read the files that ``find`` returns, and fail with the paths of the unreadable ones."""
+    files = await blocking.run(lambda: list(find()))
+    if unreadable := await find_unreadable_contents(node, [content for _, content in files]):
+        raise content_unavailable_error({path for path, one in files if one in unreadable})
+
+
+async def find_unreadable_contents(node: Node, contents: Iterable[Content]) -> set[Content]:
+    """Read contents, and return those that neither this node nor a reachable peer has intact.
+
+    Every restore does this first, because the index does not know what a disk has damaged.
+    """
+    distinct = list(dict.fromkeys(contents))
+    unreadable = set(await fetch_missing_contents(node, lambda: distinct))
+    for content in distinct:
+        if content not in unreadable:
+            try:
+                await with_recovery(node, node.repository.check_content, content)
+            except CorruptError:
+                unreadable.add(content)
+    return unreadable
 
 
 async def fetch_missing_contents(
@@ -95,10 +117,15 @@ def _incomplete_contents(node: Node, contents: Iterable[Content]) -> Iterator[Co
     """Yield the contents that are incomplete on this node. Pin the others for a day."""
     rest = iter(contents)
     while batch := list(islice(rest, _BATCH_SIZE)):
-        if node.repository.touch_file_chunks(batch)[0]:
-            yield from (
-                content for content in batch if node.repository.chunks_to_fetch([content])[0]
-            )
+        if _lacks_chunks(node, batch):
+            yield from (content for content in batch if missing_chunks(node, content))
+
+
+def _lacks_chunks(node: Node, contents: Sequence[Content]) -> bool:
+    try:
+        return bool(node.repository.touch_file_chunks(contents)[0])
+    except LostChunkError:  # a list of chunks is damaged
+        return True
 
 
 def missing_chunks(node: Node, content: Content) -> list[bytes]:
@@ -109,10 +136,11 @@ def missing_chunks(node: Node, content: Content) -> list[bytes]:
         return [*error.chunks]
 
 
-def content_unavailable_error() -> UnavailableError:
-    """Return the error for a restore whose content no reachable node has."""
+def content_unavailable_error(paths: Collection[str]) -> UnavailableError:
+    """Return the error for a restore of files whose content no reachable node has intact."""
     return UnavailableError(
-        "no reachable node has the content to restore. If a node is offline, try again when "
-        "it is back. Old versions are removed when disk space is low; in that case, use "
-        "another version, or a backup"
+        "no reachable node has the content to restore "
+        f"{join_first(sorted(paths), _MAX_NAMED_FILES)}; nothing was changed. If a node is "
+        "offline, try again when it is back. Otherwise it is damaged, or is an old version "
+        "that is removed when disk space is low; use another version, or a backup"
     )

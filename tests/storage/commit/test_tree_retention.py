@@ -128,7 +128,8 @@ def test_snapshot_tree_is_reported_missing_until_it_arrives(
     # Content that has not arrived is reported as unavailable, not as corrupt.
     with pytest.raises(UnavailableError):
         get(PastRevision(node, kept.trees), "/0/0")
-    assert node.chunks_to_fetch([*restore.contents_of_tree(node, kept.trees[0])])[0]
+    needed = restore.contents_of_tree(node, kept.trees[0])
+    assert node.chunks_to_fetch([content for _, content in needed])[0]
     node.receive_chunks(other.stored_chunks(list(stored_chunk_ids(other))))
     node.recheck_trees().result(30)
     assert node.has_trees(kept.trees)

@@ -24,11 +24,10 @@ from aeorsync.core.auth.access import Op
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.core.private.layout import is_marker_type
-from aeorsync.core.versions import Content, Version
+from aeorsync.core.versions import Version
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
-    CorruptError,
     NotFoundError,
     StaleError,
     UnavailableError,
@@ -36,6 +35,7 @@ from aeorsync.errors import (
 from aeorsync.node.api.bodies.streaming import with_recovery
 from aeorsync.node.api.files import downloads
 from aeorsync.node.api.files.resolve import resolve_entry
+from aeorsync.node.api.past_versions import find_unreadable_contents
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.request.paging import AFTER, Paging
 from aeorsync.node.api.state.node import Node
@@ -321,9 +321,7 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
     losers = await blocking.run(_find_losers, node, wanted)
     contents = {version.content for _, version, *_ in wanted if version.is_file}
     contents.update(loser.content for sides in losers.values() for loser in sides)
-    with suppress(UnavailableError):
-        await node.member.snapshot_trees.fetch_contents(list(contents))
-    intact = {content for content in contents if await _is_intact(node, content)}
+    intact = contents - await find_unreadable_contents(node, contents)
     losers = {at: [one for one in sides if one.content in intact] for at, sides in losers.items()}
     missing: list[str] = []
     restorable: list[Deletion] = []
@@ -371,15 +369,6 @@ def _find_losers(node: Node, deleted: Sequence[Deletion]) -> dict[TreePath, list
 
 def _path_exists_error(path: TreePath) -> ConflictError:
     return ConflictError(f"{path} exists; rename or delete it first")
-
-
-async def _is_intact(node: Node, content: Content) -> bool:
-    """Whether this node has or can fetch all data of a file, and it matches the hash."""
-    try:
-        await with_recovery(node, node.repository.check_content, content)
-    except CorruptError:
-        return False
-    return True
 
 
 def _restore_all(

@@ -25,7 +25,7 @@ from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.node.api.cluster.peers import peer_states
 from aeorsync.node.api.past_versions import (
     content_unavailable_error,
-    fetch_missing_contents,
+    find_unreadable_contents,
     require_contents,
     retained_versions,
 )
@@ -134,7 +134,7 @@ async def restore_past_version(
     if version is None:
         return None
     if version.is_file:
-        await require_contents(call.node, lambda: [version.content])
+        await require_contents(call.node, lambda: [(path, version.content)])
     require = precondition_check(call)
 
     def operation(draft: Draft) -> list[RetainedVersion] | None:
@@ -194,8 +194,8 @@ async def restore_subtree_at_time(
     """Restore a path to a point in time, or with ``is_dry_run`` only report what would change.
 
     A dry run lists at most ``limit`` paths after ``after``. With ``check_content``, it also
-    detects missing content. Nothing changes if the caller lacks write permission on any of the
-    paths.
+    detects missing and damaged content. Nothing changes if the caller lacks write permission on
+    any of the paths.
     """
     node, access = call.node, call.caller.access
     # Version timestamps can be ahead of this clock while a peer's clock is ahead.
@@ -221,7 +221,7 @@ async def restore_subtree_at_time(
     around, found, private = await call.run_queued(find_differences)
     files = [was.content for one in found for was in one.versions if was.is_file]
     is_checked = check_content or not is_dry_run
-    absent = frozenset(await fetch_missing_contents(node, lambda: files) if is_checked else ())
+    absent = frozenset(await find_unreadable_contents(node, files) if is_checked else ())
     is_all_missing = bool(absent) and absent.issuperset(files)
 
     def plan() -> tuple[list[PathDifference], list[PathDifference]]:
@@ -263,7 +263,8 @@ async def restore_subtree_at_time(
 
         return json_response(await call.run_queued(preview))
     if is_all_missing:
-        raise content_unavailable_error()
+        lost = [one.path for one in found if one.has_missing_content(absent)]
+        raise content_unavailable_error(lost)
     require = precondition_check(call)
 
     def operation(draft: Draft) -> tuple[list[PathDifference], int]:

@@ -310,7 +310,8 @@ async def _restore_version(call: Call, path: TreePath, version_id: str) -> Json[
     if found is None or found[0].deleted:
         raise NotFoundError(f"{path} has no restorable version {version_id}")
     version, snapshot = found
-    await require_contents(call.node, lambda: [version.content])
+    if version.is_file:
+        await require_contents(call.node, lambda: [(path, version.content)])
     restoring = partial(restore.restore_version, path=path, version=version)
     name = UNSET if snapshot is None else snapshot.name
     return await _commit_restore(call, restoring, version.content.size, name, version_id)
@@ -353,7 +354,7 @@ def _list_snapshot_replies(node: Node, positions: FeedPositions) -> list[Snapsho
 
 
 async def fetch_snapshot(node: Node, text: str) -> Snapshot:
-    """Find a snapshot by id, name or root hash, and fetch all data that a restore needs."""
+    """Find a snapshot by id, name or root hash, and read all data that a restore needs."""
     snapshot = await blocking.run(revision.find_snapshot, node, text)
     root = snapshot.trees[0]
     await require_contents(node, lambda: restore.contents_of_tree(node.repository, root))

@@ -372,7 +372,7 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
     if known is None:
         raise unknown
     files = [side for side in known.sides if side.is_live_file]
-    await require_contents(node, lambda: [file.content for file in files])
+    await require_contents(node, lambda: [(path, file.content) for file in files])
 
     def decide(draft: Draft) -> DecisionResult:
         if not access.may(path, Op.UPDATE):

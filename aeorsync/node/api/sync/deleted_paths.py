@@ -30,6 +30,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.node.api.cluster.members import require_may_sync
+from aeorsync.node.api.past_versions import find_unreadable_contents
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.state.node import Caller, Node
 from aeorsync.node.api.sync.moved_files import MovedFiles
@@ -86,7 +87,11 @@ async def check_deleted_paths(call: Call) -> Json[TrashReply]:
     )
     wanted = await blocking.run(_find_versions, repository, request.versions, access)
     sealed = [one for each in found for one in each.versions[:1] if one.media_type == SEALED_TYPE]
-    await _fetch_missing_contents(call.node, [*sealed, *wanted.values()])
+    await _fetch_missing_contents(call.node, sealed)
+    with suppress(CorruptError):  # damage that this finds is then missing content
+        await find_unreadable_contents(
+            call.node, (one.content for one in wanted.values() if one.is_file)
+        )
     reply = await blocking.run(_trash_reply, repository, found, wanted, remaining)
     if restorable := {path: wanted[path] for path in reply.restorable}:
         reply.moved.extend(await blocking.run(_moved_paths, call.node, call.caller, restorable))

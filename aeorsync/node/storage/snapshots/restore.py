@@ -54,26 +54,35 @@ class RestoreResult:
     private: Sequence[TreePath] = ()  # private folders that differed and were left unchanged
 
 
-def contents_of_tree(repository: Repository, root: bytes) -> Iterator[Content]:
-    """Yield the contents that `restore_tree` would write, for an availability check."""
+def contents_of_tree(repository: Repository, root: bytes) -> Iterator[tuple[TreePath, Content]]:
+    """Yield the files whose content `restore_tree` would bring back."""
     with repository.view() as view:
-        for key, _, data in repository.diff_trees(view.head.root, root):
+        for key, current, data in repository.diff_trees(view.head.root, root):
             if data is not None and not is_system_key(key):
-                yield from _live_contents(data)
+                yield from _returning_files(key, current, data)
 
 
 def contents_at(
     repository: Repository, path: TreePath, trees: tuple[bytes, bytes]
-) -> Iterator[Content]:
-    """Yield the contents that `restore_path` would write, for an availability check."""
-    with repository.view().for_trees(*trees) as then:
-        for _, data in _live_entries_at(then, path):
-            yield from _live_contents(data)
+) -> Iterator[tuple[TreePath, Content]]:
+    """Yield the files whose content `restore_path` would bring back."""
+    with repository.view() as view:
+        for key, data in _live_entries_at(view.for_trees(*trees), path):
+            yield from _returning_files(key, view.live_data(key), data)
 
 
-def _live_contents(data: bytes) -> Iterator[Content]:
-    # A deletion that is one side of a conflict is restored without the deleted content.
-    return (version.content for version in decode_entry(data).versions if not version.deleted)
+def _returning_files(
+    key: bytes, current: bytes | None, data: bytes
+) -> Iterator[tuple[TreePath, Content]]:
+    """Yield the files of an old entry, except the one that the path serves already."""
+    served = None if current is None else decode_winner(current)
+    for version in decode_entry(data).versions:
+        is_served = (
+            served is not None and served.is_live_file and served.content == version.content
+        )
+        # A deletion that is one side of a conflict is restored without the deleted content.
+        if version.is_live_file and not is_served:
+            yield from_key(key), version.content
 
 
 def _live_entries_at(view: View, path: TreePath) -> Iterator[tuple[bytes, bytes]]:
