@@ -251,6 +251,15 @@ class PrivateHistoryCalls(PrivateWriteCalls):
             return await self._restore_point_in_time(full_path, at, consistency, preview)
         if dry_run or after is not None:
             raise BadRequestError("dry_run and after require at; nothing was changed")
+        return await self._restore_version_or_snapshot(full_path, version, snapshot, consistency)
+
+    async def _restore_version_or_snapshot(
+        self,
+        full_path: str,
+        version: str | None,
+        snapshot: str | None,
+        consistency: Consistency | None,
+    ) -> RestoreResult:
         state = VersionSelector(version, snapshot)
         top = (await self.store.look_up(full_path, state)).entry
         then: dict[str, Entry] = {full_path: top}
