@@ -56,7 +56,7 @@ class Shortfall(msgspec.Struct, frozen=True):
     is_certain: bool
     needs_attention: bool
     holders: Annotated[tuple[int, ...], Meta(max_length=MAX_MEMBERS)] = ()
-    share: tuple[_Count, _Count] | None = None
+    share: Annotated[tuple[_Count, ...], Meta(min_length=2, max_length=2)] | None = None
 
 
 class NodeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
