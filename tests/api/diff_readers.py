@@ -111,7 +111,14 @@ class JsonReader:
         node: Any = SimpleNamespace(**facts)
         asked = DiffRequest()
         body, _ = diff._json_page(
-            node, self.token, self.sieve, asked, set(), is_peer=self.is_peer, omits_chunks=False
+            node,
+            self.token,
+            self.sieve,
+            asked,
+            set(),
+            is_peer=self.is_peer,
+            omits_chunks=False,
+            damage=msgspec.UNSET,
         )
         reply = msgspec.json.decode(body, type=DiffReply)
         self.tree.apply(reply)

@@ -29,7 +29,7 @@ def side(call: NodeClient, at: int, field: str) -> str:
 
 
 def base_of_both(call: NodeClient) -> dict[str, str]:
-    return {"X-AeorSync-Base": call("HEAD", "/files/a").headers["etag"]}
+    return {"X-AeorSync-Base": get_conflict(call)["etag"]}
 
 
 def edit_the_winner(call: NodeClient, text: bytes) -> httpx.Response:
