@@ -153,6 +153,11 @@ class SyncPair(msgspec.Struct):
         return self.options.direction is not Direction.PULL
 
     @property
+    def sends_deletions(self) -> bool:
+        """Whether the options let a local deletion reach the server, outside of a restore."""
+        return self.may_upload and self.options.delete_remote and self.options.restore is None
+
+    @property
     def may_sync_in_slices(self) -> bool:
         """Whether a large pass may set additions aside. See `stages.set_aside`."""
         if self.options.dry_run or self.options.restore is not None:

@@ -450,10 +450,9 @@ class SyncPass:
     async def _find_moves_out_of_sight(self, changes: Changes) -> list[Wait]:
         """Return the waits of the moved items that would otherwise be deleted for everyone."""
         pair, options = self._pair, self._options
-        may_delete = pair.may_upload and options.delete_remote and options.restore is None
         context, scanned = self._context, changes.local.changes
         waits: list[Wait] = []
-        if not (may_delete and (scanned or pair.moved_out_of_sight)):
+        if not (pair.sends_deletions and (scanned or pair.moved_out_of_sight)):
             return waits
         if options.exclude:
             from aeorsync.device.folder.moves import out_of_sight  # noqa: PLC0415  # slow to load

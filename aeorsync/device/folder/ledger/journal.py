@@ -11,10 +11,9 @@ records are left alone.
 
 A write takes effect immediately, or with the enclosing transaction. All records are read together
 and cached, because the folder's lock excludes other clients. Only ``aeorsync sync release``
-(`held`, `held_behind_uploads`, `folder_hold`,
-`forged`, `has_new_releases`, `withheld`, `leftovers`, `needs_rescan`) and
-a client that is identifying its cluster (`cluster`) write while another client runs. That client
-detects it with `LedgerFile.detect_external_writes`.
+(`held`, `held_behind_uploads`, `folder_hold`, `forged`, `has_new_releases`, `withheld`,
+`leftovers`, `needs_rescan`) and a client that is identifying its cluster (`cluster`) write while
+another client runs. That client detects it with `LedgerFile.detect_external_writes`.
 
 Blocking and thread-safe.
 """

@@ -46,7 +46,7 @@ async def check_shares(
     may_have_changed = is_full and (pair.scope.is_home or bool(pair.shares))
     if missing or may_have_changed:
         await _update_shares(server, pair)
-    if not missing or not _sends_deletions(pair):
+    if not missing or not pair.sends_deletions:
         return False
     removed = await blocking.run(_find_removed, pair, missing)
     if is_full:  # otherwise the full pass that follows brings them back
@@ -55,10 +55,6 @@ async def check_shares(
                 await _restore_on_server(server, context, share)
             await blocking.run(_download_again, context, share, changes)
     return bool(removed)
-
-
-def _sends_deletions(pair: SyncPair) -> bool:
-    return pair.may_upload and pair.options.delete_remote and not pair.options.restore
 
 
 def convert_to_home(folder: Path, ledger: Ledger, *, is_new_here: bool) -> None:

@@ -37,6 +37,7 @@ from msgspec.structs import replace
 from aeorsync.core.text_origin import (
     MAX_TEXT_SIZE,
     EditMatch,
+    Text,
     find_origin,
     is_certain_origin,
     parse_text,
@@ -134,15 +135,14 @@ class _Save:
         version = synced.version if pending is None else pending.version
         self._current = PastVersion(self.path, version, synced.content, synced.fingerprint.size)
         self._record = self._advance_record()
-        self._data: bytes | None = None
+        self._text: Text | None = None
         if self._record is not None and upload.fingerprint.size <= MAX_TEXT_SIZE:
             with suppress(AeorError, OSError):
-                data = read_start(pair.root, self.path, MAX_TEXT_SIZE)
-                self._data = data if parse_text(data) else None
+                self._text = parse_text(read_start(pair.root, self.path, MAX_TEXT_SIZE))
 
     async def read_versions(self) -> _Contents:
         """Return the versions with which the save can be compared, including the synced one."""
-        if self._record is None or self._data is None or self._current.size > MAX_TEXT_SIZE:
+        if self._record is None or self._text is None or self._current.size > MAX_TEXT_SIZE:
             return {}
         versions = (*self._record.versions, self._record.appended_to, self._current)
         read = partial(self._pair.save_bases.texts.read, self._pair.server, self._pair.scope)
@@ -203,7 +203,7 @@ class _Save:
         """Return what the save's text shows, and the version that a stale save is made from."""
         latest = record.versions[-1]
         texts = {one: text for one, data in contents.items() if (text := parse_text(data))}
-        save = None if self._data is None else parse_text(self._data)
+        save = self._text
         if save is None or self._current not in texts or texts.keys().isdisjoint(record.versions):
             return EditMatch.TIE, latest
         match, position = find_origin(save, list(texts.values()))

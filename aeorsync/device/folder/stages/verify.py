@@ -155,13 +155,11 @@ def _hold_missing(
     pair: SyncPair, context: PassContext, rules: Ignore, verified: VerifiedChanges
 ) -> list[Wait]:
     """Leave the paths that the user may have deleted to the next full pass. Blocking."""
-    options = pair.options
     if not pair.ledger.journal.missing:
         return []
-    may_delete = pair.may_upload and options.delete_remote and options.restore is None
     pending = dict(verified.pending)
     held = unsent_deletions.hold_missing(
-        context, rules, pending, may_delete=may_delete and pair.mount is None
+        context, rules, pending, may_delete=pair.sends_deletions and pair.mount is None
     )
     verified.pending = [(path, row) for path, row in verified.pending if path not in held]
     return [Wait(OUTDATED_PLAN, covers=held)] if held else []
