@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.folders import RemoteLocation, SyncFolder
+from aeorsync.config.values import Exit
 from aeorsync.core.paths import parse
 from aeorsync.device.folder.ledger.registry import FolderRecord, FolderState
 from aeorsync.device.folder.model.events import (
@@ -138,3 +139,24 @@ async def test_a_conflict_in_a_moved_directory_is_listed_only_at_its_new_path(
         for event in (PassStarted("local", is_full=False), conflict, PassEnded(Outcome(moved=1))):
             writer.handle_event(event)
         assert writer.status_record.conflicts == [conflict]
+
+
+@pytest.mark.parametrize("is_watching", [False, True])
+async def test_a_pass_that_a_hold_stops_lists_the_withheld_paths(
+    place: FolderRecord, *, is_watching: bool
+) -> None:
+    released, withheld = (Problem(path, ProblemReason.WITHHELD, "") for path in ("old", "new"))
+    writer = make_writer(place)
+    async with writer.write_in_background(Status):
+        writer.handle_event(PassEnded(Outcome(problems=(released,))))
+        writer.handle_event(PassStarted("start", is_full=True))
+        writer.handle_event(withheld)
+        if is_watching:
+            writer.handle_event(
+                PassEnded(Outcome(problems=(Problem("", ProblemReason.HELD, ""),)))
+            )
+        else:
+            writer.record_stop("too many deletions", Exit.MASS_DELETION, is_offline=False)
+    stored = place.read()
+    assert stored is not None
+    assert [one.path for one in stored.problems if one.why == "withheld"] == ["new"]

@@ -16,6 +16,7 @@ import msgspec
 from aeorsync.cli.sync import messages
 from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.cli.sync.messages import StyledLine
+from aeorsync.cli.sync.withheld_lists import describe_withheld
 from aeorsync.device.folder.model import events
 from aeorsync.device.folder.model.events import Event, Outcome
 from aeorsync.device.service.screen import FILE_EVENTS, Screen
@@ -170,12 +171,17 @@ class LineScreen(PromptingScreen):
         self._quiet = quiet
         self._reported: dict[tuple[str, type[Event], str], set[Event]] = {}
         self._problem_counts: Counter[str] = Counter()
+        self._withheld: dict[str, dict[str, str]] = {}
+        """The messages that wait for the end of a folder's pass, by folder and path."""
 
     def show_event(self, folder: str, event: Event) -> None:
         """Print an event, unless it was already reported."""
         if not self._is_unreported(folder, event):
             return
         if isinstance(event, events.Problem):
+            if event.why is events.ProblemReason.WITHHELD:
+                self._withheld.setdefault(folder, {})[event.path] = event.message
+                return
             self._problem_counts[folder] += 1
             if self._problem_counts[folder] > MAX_PROBLEMS:
                 return
@@ -184,12 +190,19 @@ class LineScreen(PromptingScreen):
             if rest > 0:
                 more = f"... and {rest:,} more; all of them: {self._status_command}"
                 self._print(folder, [(more, "")])
+            self._print_withheld(folder)
         words = messages.format_important_event if self._quiet else messages.format_event
         flush = not isinstance(event, FILE_EVENTS)
         if (text := words(event)) is not None:
             self._print(folder, text, flush=flush)
         elif flush:
             _flush()
+
+    async def confirm(self, question: str, /) -> bool:
+        """Ask a yes-or-no question, after all that the pass has reported."""
+        for folder in list(self._withheld):
+            self._print_withheld(folder)
+        return await super().confirm(question)
 
     def show_summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
         """Print the summary of a pass."""
@@ -198,6 +211,7 @@ class LineScreen(PromptingScreen):
 
     def show_ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
         """Print why a folder is no longer being synced."""
+        self._print_withheld(folder)
         if reason:
             style = "red" if exit_code else "dim"
             text = put_commands_on_own_lines(redact(reason))
@@ -219,6 +233,12 @@ class LineScreen(PromptingScreen):
     def set_folders(self, folders: Collection[str]) -> None:
         """Name the folder in each line once there are several."""
         self._is_named |= len(folders) > 1
+
+    def _print_withheld(self, folder: str) -> None:
+        for text in describe_withheld(
+            self._withheld.pop(folder, {}).items(), self._status_command
+        ):
+            self._print(folder, [("problem", "red"), (f" {text}", "")], is_prose=True)
 
     def _is_unreported(self, folder: str, event: Event) -> bool:
         if isinstance(event, events.Settled | events.Mended):

@@ -18,6 +18,7 @@ from aeorsync.cli.output.wrapping import wrap_words
 from aeorsync.cli.suggested_commands import attention_command
 from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.cli.sync.messages import prefix_with_path
+from aeorsync.cli.sync.withheld_lists import describe_withheld
 from aeorsync.config.folders import parse_local
 from aeorsync.config.hints import ACCEPT_COMMAND, FIRST_INVITE_COMMAND
 from aeorsync.config.settings import Exit, TargetNode
@@ -38,6 +39,7 @@ from aeorsync.device.folder.local_checks.linked_folders import (
     describe_linked_folder,
     find_linked_folder,
 )
+from aeorsync.device.folder.model.events import ProblemReason
 from aeorsync.device.folder.moves.selection import configured_paths
 from aeorsync.device.service.attention import AttentionList, read_attention
 from aeorsync.device.service.folder_list import (
@@ -261,14 +263,7 @@ def _status_lines(status: FolderStatus, code: str, mount: MountNames | None) -> 
         beside = ", ".join(map(redact, copies.copies)) or without_copies
         yield Text.assemble("  ", ("conflict", "yellow"), f" {redact(copies.path)}: {beside}")
     yield from _and_more_line(stored.conflict_count, len(stored.conflicts[:_MAX_SHOWN]))
-    for problem in stored.problems[:_MAX_SHOWN]:
-        first, *rest = _message_lines(
-            f"{problem.why} {prefix_with_path(problem.path, problem.message)}"
-        )
-        first.stylize("red", 2, 2 + len(problem.why))
-        yield from (first, *rest)
-    count = max(stored.problem_count, len(stored.problems))
-    yield from _and_more_line(count, len(stored.problems[:_MAX_SHOWN]))
+    yield from _problem_lines(stored, "sync" if mount is None else "mount")
     if mount is not None and stored.conflicts:
         first_path = stored.conflicts[0].path
         show = mount.server_command(["conflicts", "show"], first_path)
@@ -278,6 +273,22 @@ def _status_lines(status: FolderStatus, code: str, mount: MountNames | None) -> 
     elif stored.conflict_count:
         command = command_line("conflicts", "list", stored.local)
         yield Text(f"  To resolve them, start with: {redact(command)}", "dim")
+
+
+def _problem_lines(stored: StatusRecord, command: str) -> Iterator[Text]:
+    label = ProblemReason.WITHHELD.value
+    withheld = [(one.path, one.message) for one in stored.problems if one.why == label]
+    others = [one for one in stored.problems if one.why != label][:_MAX_SHOWN]
+    texts = [
+        (one.why, put_commands_on_own_lines(prefix_with_path(one.path, one.message)))
+        for one in others
+    ]
+    status_command = command_line(command, "status", "--json")
+    texts += ((label, text) for text in describe_withheld(withheld, status_command))
+    for why, text in texts:
+        yield Text.assemble("  ", (why, "red"), f" {text}")
+    count = max(stored.problem_count, len(stored.problems))
+    yield from _and_more_line(count, len(others) + len(withheld))
 
 
 def _address_in_use(stored: StatusRecord) -> str:

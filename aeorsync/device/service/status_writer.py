@@ -18,6 +18,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from aeorsync.config.folders import SyncFolder
+from aeorsync.config.values import Exit
 from aeorsync.device.folder.ledger.registry import (
     MAX_LISTED,
     DelayedPath,
@@ -72,6 +73,8 @@ class StatusWriter:
         self._is_full_pass = True
         self._conflicts: dict[str, tuple[str, ...]] = {}
         self._problems: dict[str, Problem] = {}
+        self._withheld: dict[str, Problem] = {}
+        """What the current pass has reported. A pass that a hold stops has no outcome with it."""
         self._warnings: dict[str, StoredProblem] = {}
         self._waiting = self._downloads = self._pending = 0
 
@@ -98,6 +101,8 @@ class StatusWriter:
         """Record that an error has ended the sync."""
         offline_since = self.status_record.offline_since or self._clock.now_ms()
         self.status_record = self.status_record.without_failure()
+        if exit_code == Exit.MASS_DELETION:
+            self._replace_withheld()
         self.set_fields(
             state=FolderState.OFFLINE if is_offline else FolderState.STOPPED,
             reason=reason,
@@ -105,6 +110,17 @@ class StatusWriter:
             offline_since=offline_since if is_offline else 0,
             started_at=0,
             pid=0,
+        )
+
+    def _replace_withheld(self) -> None:
+        """Store the withheld paths of a stopped pass. It has not checked the other problems."""
+        label, before = events.ProblemReason.WITHHELD.value, self.status_record
+        others = [one for one in before.problems if one.why != label]
+        withheld = [StoredProblem(one.path, label, one.message) for one in self._withheld.values()]
+        expected = {reason.value for reason in events.EXPECTED_REASONS}
+        count = sum(one.why not in expected for one in others)
+        self._update(
+            problems=[*others, *withheld][:MAX_LISTED], problem_count=count + len(withheld)
         )
 
     def record_interruption(self) -> None:
@@ -141,7 +157,9 @@ class StatusWriter:
         self.pace.record_activity()
         match event:
             case events.PassStarted(_, is_full):
-                self._is_full_pass = is_full
+                self._is_full_pass, self._withheld = is_full, {}
+            case events.Problem(path, events.ProblemReason.WITHHELD):
+                self._withheld[path] = event
             case events.Conflicted(path, copies):
                 self._conflicts[path] = copies
             case events.Settled(path):
@@ -224,6 +242,8 @@ class StatusWriter:
         # No event says that a conflict has left the old path of a moved directory.
         if self._is_full_pass or self._pending or (outcome.moved and self._conflicts):
             self._load_ledger_status()
+        if any(problem.why is events.ProblemReason.HELD for problem in outcome.problems):
+            self._problems |= self._withheld
         self._problems.update((problem.path, problem) for problem in outcome.problems)
         listed = sorted(self._conflicts.items())[:MAX_LISTED]
         self.status_record = self.status_record.without_failure()

@@ -10,7 +10,7 @@ import pytest
 from rich.console import Console
 
 from aeorsync.cli.sync import messages
-from aeorsync.cli.sync.live import MAX_LINES, LiveScreen, ProgressRow
+from aeorsync.cli.sync.live import MAX_LINES, ColourScreen, LiveScreen, ProgressRow
 from aeorsync.cli.sync.screen import MAX_PROBLEMS, JsonScreen, LineScreen
 from aeorsync.device.folder.model import events
 from aeorsync.device.folder.model.events import Outcome, Phase
@@ -159,3 +159,22 @@ def test_a_left_alone_line_separates_the_label_from_the_sentence(message: str, l
         or []
     )
     assert "".join(text for text, _ in words) == line
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+def test_each_cause_of_withheld_paths_is_explained_once(*, is_stopped: bool) -> None:
+    output = io.StringIO()
+    console = Console(file=output, width=80, force_terminal=True, color_system=None)
+    screen = ColourScreen(console, is_named=False)
+    causes = {f"{number}.txt": "it may have been deleted, " * 5 for number in range(10, 40)}
+    for path, cause in (causes | {".env": "it was ignored, "}).items():
+        message = f"{cause}so run `aeorsync sync release --withheld /docs/{path}`"
+        screen.show_event("/docs", events.Problem(path, events.ProblemReason.WITHHELD, message))
+    if is_stopped:
+        screen.show_ended("/docs", "stopped", 32, "too many deletions")
+    else:
+        screen.show_event("/docs", events.PassEnded(Outcome()))
+    text = output.getvalue()
+    assert_mentions(text, "/docs/.env", "/docs/10.txt", "11.txt", "29 other paths", "--json")
+    assert (text.count("--withheld"), "39.txt" in text) == (2, False)
+    assert max(map(len, text.splitlines())) <= 80

@@ -10,10 +10,12 @@ from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.ledger.registry import (
     FolderRecord,
     FolderRegistry,
+    FolderState,
     StatusRecord,
     StoredProblem,
 )
 from tests.support.commands.in_process import Call
+from tests.support.messages import assert_mentions
 
 URL = "http://files.example:6830"
 PATHS = ["shop/.env", "shop/build", "shopping"]
@@ -59,3 +61,22 @@ def test_nothing_else_releases_withheld_files(
     inside = aeorsync("sync", "release", "--withheld", docs / "shop/build/x", code=Exit.USAGE)
     assert "all of shop/build is withheld" in inside.err
     assert withheld_paths(place) == PATHS
+
+
+def test_status_explains_withheld_paths_once_and_hides_no_other_problem(
+    aeorsync: Call, place: FolderRecord, tmp_path: Path
+) -> None:
+    problems = [
+        StoredProblem(f"{n}.txt", "withheld", f"it was ignored. Run `aeorsync sync release {n}`")
+        for n in range(30)
+    ]
+    problems.append(StoredProblem("video.mp4", "refused", "it is too large"))
+    local = str(tmp_path / "docs")
+    place.write(
+        StatusRecord(
+            local=local, url=URL, path="/docs", state=FolderState.PROBLEMS, problems=problems
+        )
+    )
+    text = aeorsync("sync", "status", code=Exit.PROBLEMS).out
+    assert_mentions(text, "0.txt", "29 other paths", "video.mp4")
+    assert text.count("it was ignored") == 1
