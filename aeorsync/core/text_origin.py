@@ -9,6 +9,7 @@ of adjacent words. A save is closer to the version with which it shares more of 
     has every line that the edit added                          the later version
     has other words in place of a short added line              the earlier version
     has most of the edit's new words, or adds mainly its lines  the later version
+    has another number in an added line, except in a log        either
     lacks text that the edit inserted, and keeps the rest       the earlier version
     changes the same words as the edit, or replaces everything  either
 
@@ -18,12 +19,14 @@ encoding are ignored. Marks are compared as sets, without aligning the texts, so
 in their size.
 """
 
+import zlib
 from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from difflib import get_close_matches
 from enum import Enum, auto
 from functools import cached_property
-from itertools import chain, pairwise
+from itertools import batched, chain, pairwise
+from operator import ne
 from typing import Final, NamedTuple
 
 from aeorsync.core.regexes import lazy_regex
@@ -42,6 +45,7 @@ _MIN_SHARED_PAIRS: Final = 3
 _MAX_RESPELLED_LENGTH: Final = 40
 _MAX_RESPELLING_CANDIDATES: Final = 100
 _MIN_SPELLING_SIMILARITY: Final = 0.8
+_CHECKSUM_SIZE: Final = 4
 _LINE_END: Final = "\n"
 _UNSPACED: Final = "\u0e00-\u0eff\u3040-\u9fff"
 """Scripts without spaces between words. Each character counts as a word."""
@@ -52,9 +56,15 @@ type _Pair = tuple[str, str]
 
 
 class Text:
-    """The marks of one version."""
+    """The marks of one version.
+
+    Attributes:
+        is_approximate: Whether it only resembles a version that is no longer kept. It cannot show
+            that a save has a part of the next edit, so the save must have all of that.
+    """
 
     def __init__(self, text: str) -> None:
+        self.is_approximate = False
         self.lines = [line.rstrip() for line in text.splitlines()]
         if not text.isascii():
             self.lines = [normalize("NFC", line) for line in self.lines]
@@ -84,6 +94,11 @@ class Text:
     def sign_pairs(self) -> set[_Pair]:
         """Like `word_pairs`, but punctuation counts as words."""
         return set(pairwise(_WORD_OR_SIGN.findall(self._text)))
+
+    @property
+    def checksums(self) -> bytes:
+        """The checksums of the lines, for `rebuild_text`."""
+        return b"".join(map(_checksum, self.lines))
 
 
 class EditMatch(Enum):
@@ -117,6 +132,18 @@ def parse_text(data: bytes) -> Text | None:
         return None if b"\0" in data else Text(data.decode("cp1252", "surrogateescape"))
 
 
+def rebuild_text(checksums: bytes, others: Iterable[Text]) -> Text:
+    """Return a version of which only `Text.checksums` is left, using the lines of other texts.
+
+    If none of them has one of its lines, the result is approximate.
+    """
+    known = {_checksum(line): line for text in others for line in text.line_counts}
+    wanted = [bytes(one) for one in batched(checksums, _CHECKSUM_SIZE, strict=True)]
+    rebuilt = Text("".join(known.get(one, one.hex()) + _LINE_END for one in wanted))
+    rebuilt.is_approximate = not known.keys() >= set(wanted)
+    return rebuilt
+
+
 def find_origin(save: Text, versions: Sequence[Text]) -> Origin:
     """Compare a save with two or more versions of its file, given oldest first.
 
@@ -147,6 +174,10 @@ def is_certain_origin(position: int, *, compared: int, known: int) -> bool:
     """
     may_be_older = position == 0 and known >= MAX_EARLIER_VERSIONS
     return compared == known and not may_be_older
+
+
+def _checksum(line: str) -> bytes:
+    return zlib.crc32(line.encode(errors="surrogatepass")).to_bytes(_CHECKSUM_SIZE)
 
 
 def _quotes(save: Text, version: Text, older: Iterable[Text]) -> bool:
@@ -188,6 +219,8 @@ def _compare(earlier: Text, later: Text, save: Text) -> EditMatch:
     if added.saved_lines == added.lines:
         keeps_the_rest = later.line_counts <= save.line_counts or _is_similar(later, save)
         return EditMatch.WHOLE if added.lines or keeps_the_rest else EditMatch.TIE
+    if earlier.is_approximate:
+        return EditMatch.STALE
     return _compare_partial(earlier, later, save, added, removed)
 
 
@@ -214,7 +247,7 @@ def _compare_partial(
     is_mainly_quoted = 2 * quoted > _count_words(own_lines)
     if 2 * share > 1 or is_mainly_quoted or quoted >= _MIN_QUOTED_WORDS:
         return EditMatch.PART
-    if 2 * share == 1 or is_respelled:
+    if 2 * share == 1 or is_respelled or _corrects_number(added.lines, own_lines, earlier):
         return EditMatch.TIE
 
     has_more_words = len(later.words) > len(earlier.words) + 1 and not removed.words
@@ -240,6 +273,24 @@ def _are_respelled(missing: Collection[str], new: Collection[str]) -> bool:
         and get_close_matches(word.casefold(), candidates, 1, _MIN_SPELLING_SIMILARITY)
         for word in missing
     )
+
+
+def _corrects_number(added: Collection[str], own: Iterable[str], earlier: Text) -> bool:
+    """Whether a save changes one number in the only added line, which is not a row of a log."""
+    if len(added) != 1:
+        return False
+    [line] = added
+    pattern, words = _mask_numbers(line), _WORD.findall(line)
+    is_corrected = any(
+        sum(map(ne, words, _WORD.findall(one), strict=True)) == 1
+        for one in own
+        if _mask_numbers(one) == pattern
+    )
+    return is_corrected and any(pattern) and pattern not in map(_mask_numbers, earlier.line_counts)
+
+
+def _mask_numbers(line: str) -> list[str]:
+    return ["" if word[0].isdigit() else word for word in _WORD.findall(line)]
 
 
 def _find_words_without_numbers(lines: Iterable[str]) -> set[str]:

@@ -5,7 +5,14 @@ import time
 
 import pytest
 
-from aeorsync.core.text_origin import MAX_TEXT_SIZE, EditMatch, find_origin, parse_text
+from aeorsync.core.text_origin import (
+    MAX_TEXT_SIZE,
+    EditMatch,
+    Text,
+    find_origin,
+    parse_text,
+    rebuild_text,
+)
 
 PLAN = "Monday: pack\nTuesday: drive\nWednesday: rest\n"
 VET = "Call the vet about Rex\n"
@@ -47,6 +54,12 @@ STALE_SAVES = {
     ),
     "both add a numbered word": (PLAN, PLAN + "task1\n", PLAN + "task2\n"),
     "both append to a log": ("run 1\n", "run 1\nrun 2\n", "run 1\nrun 3\n"),
+    "both add a row of a new kind": (
+        COSTS,
+        COSTS + "2027-01-05,fuel,12\n",
+        COSTS + "2027-01-06,fuel,30\n",
+    ),
+    "both add a number": (PLAN, PLAN + "17\n", PLAN + "40\n"),
     "both tick an item": (
         LIST,
         LIST.replace("[ ] buy b", "[x] buy b"),
@@ -88,6 +101,12 @@ TURNS = {
     "striking out their item": (PLAN, PLAN + "milk\n", PLAN + "~~milk~~\n"),
     "correcting their number": ("Guests: 10\n", "Guests: 12\n", "Guests: 14\n"),
     "correcting their new number": (PLAN, PLAN + "Eggs: 6\n", PLAN + "Eggs: 12\n"),
+    "correcting their number after known words": (LIST, LIST + "tea 5\n", LIST + "tea 50\n"),
+    "correcting their number in a list": (
+        LIST,
+        LIST + "- [ ] buy tea 5\n",
+        LIST + "- [ ] buy tea 50\n- [ ] eggs\n",
+    ),
     "correcting their time": (PLAN, PLAN + "Dinner 19:30\n", PLAN + "Dinner 20:00\n"),
     "correcting what they filled in": ("Budget:\n", "Budget: 500\n", "Budget: 550\n"),
     "correcting their cell": ("a,1,2\n", "a,1,2\nb,30,40\n", "a,1,2\nb,30,41\n"),
@@ -134,6 +153,24 @@ def test_a_save_from_the_earlier_version_is_stale(earlier, later, save, encode):
 def test_taking_turns_is_never_stale(earlier, later, save, encode):
     assert origin(earlier, later, save=encode(save)).match is not EditMatch.STALE
     assert origin(earlier, encode(later), save=save).match is not EditMatch.STALE
+
+
+def match_by_checksums(earlier, later, save):
+    later, save = Text(later), Text(save)
+    rebuilt = rebuild_text(Text(earlier).checksums, [later, save])
+    return find_origin(save, [rebuilt, later]).match
+
+
+@pytest.mark.parametrize("case", TURNS)
+def test_with_checksums_a_turn_is_stale_only_if_both_changed_an_earlier_line(case):
+    earlier, later, save = (set(text.splitlines()) for text in TURNS[case])
+    is_in_doubt = bool(earlier - later - save) and not later - earlier <= save
+    assert (match_by_checksums(*TURNS[case]) is EditMatch.STALE) == is_in_doubt
+
+
+@pytest.mark.parametrize("case", STALE_SAVES)
+def test_checksums_show_a_stale_save(case):
+    assert match_by_checksums(*STALE_SAVES[case]) is EditMatch.STALE
 
 
 def test_a_code_page_matches_unicode():

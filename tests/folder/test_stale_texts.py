@@ -8,7 +8,7 @@ from asyncio import to_thread
 import pytest
 
 from aeorsync.device.folder.context import PassContext
-from aeorsync.device.folder.saves import reads
+from aeorsync.device.folder.saves import bases, reads
 from aeorsync.errors import AeorError, NotFoundError, UnavailableError
 from tests.folder.scenarios import idle, sync, watching_all
 
@@ -165,14 +165,38 @@ def test_both_versions_are_kept_if_the_server_cannot_provide_the_texts(pair, mon
     assert versions(ada, bo) == {THEIRS, STALE}
 
 
-async def test_a_watching_client_compares_a_text_that_has_left_the_history(a, b, monkeypatch):
-    async def read_current(client, path, *, version):
-        if (data := await read(client, path, version=version)) == PLAN.encode():
+def thin_out(text, who, monkeypatch):
+    async def read_kept(client, path, *, version):
+        if (data := await read(client, path, version=version)) == text.encode():
             raise NotFoundError("it was thinned out")
         return data
 
-    read = type(a.client()).read
-    monkeypatch.setattr(type(a.client()), "read", read_current)
+    read = type(who.client()).read
+    monkeypatch.setattr(type(who.client()), "read", read_kept)
+
+
+@pytest.mark.parametrize("is_old", [False, True], ids=["soon", "after a month"])
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [(STALE, {THEIRS, STALE}), (THEIRS.replace("[ ]", "[x]"), {THEIRS.replace("[ ]", "[x]")})],
+    ids=["stale", "ticked"],
+)
+def test_a_text_that_has_left_the_history_is_still_compared(
+    pair, monkeypatch, text, expected, is_old
+):
+    ada, bo = pair
+    thin_out(PLAN, ada, monkeypatch)
+    ada.sync()
+    ada.read("doc")
+    if is_old:
+        monkeypatch.setattr(bases, "_MAX_RECORD_AGE_NS", 0)
+        ada.sync()
+    save(ada, text)
+    assert versions(ada, bo) == expected
+
+
+async def test_a_watching_client_compares_a_text_that_has_left_the_history(a, b, monkeypatch):
+    thin_out(PLAN, a, monkeypatch)
     b.write("doc", PLAN)
     await to_thread(sync, b, a)
     async with watching_all(a):

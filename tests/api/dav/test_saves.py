@@ -7,8 +7,10 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from aeorsync.core.paths import TreePath, to_key
+from aeorsync.core.times import DAY_MS
 from aeorsync.core.versions import decode_entry
 from aeorsync.node.api.dav.saves import REREAD_WINDOW_MS, SAVE_WINDOW_MS, ClientReads
+from aeorsync.node.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.node.storage.records.dav_reads import digest, parse_slot
 from aeorsync.node.storage.tree.snapshot_records import DAV_READS
 from tests.api.api_requests import listed_paths, put
@@ -304,6 +306,25 @@ def test_without_a_record_only_a_save_from_an_earlier_text_conflicts(
     put(call, "/doc", (VET + PLAN).encode())
     send_save_steps(dav, saving(SAVES[save], text), token=call.here.make_key()[0])
     assert conflict_contents(call) == [text.encode(), *[(VET + PLAN).encode()] * is_kept]
+
+
+@pytest.mark.parametrize(("start", "is_stale"), [("", True), (VET, False)])
+def test_a_text_is_compared_although_its_version_was_thinned_out(call, dav, start, is_stale):
+    key = call.here.make_key()[0]
+    put(call, "/doc", PLAN.encode())
+    call.here.wait(DAY_MS)
+    draft = PLAN + "Buy a map, a compass and two bottles\n"
+    put(call, "/doc", draft.encode())
+    dav("GET", "/doc", token=key)
+    for line in ("Call\n", VET):
+        call.here.wait(5000)
+        put(call, "/doc", (line + draft).encode())
+    call.here.wait(DAY_MS)
+    assert remove_surplus_versions(call.repository) == 1
+    dav("GET", "/doc", token=key)
+    saved = (start + draft + HIKE).encode()
+    dav("PUT", "/doc", saved, token=key)
+    assert conflict_contents(call) == [saved, *[(VET + draft).encode()] * is_stale]
 
 
 def test_a_binary_save_with_a_lost_record_keeps_the_edit_of_the_keys_own_version(

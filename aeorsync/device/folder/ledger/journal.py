@@ -350,6 +350,7 @@ class PastVersion(msgspec.Struct, frozen=True, array_like=True):
     id: str
     content: bytes
     size: int
+    checksums: bytes = b""  # of its lines (`saves.texts`)
 
 
 class OpenVersion(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -376,6 +377,7 @@ class OpenVersion(msgspec.Struct, frozen=True, omit_defaults=True):
     used_ns: int
     path: str = ""
     version: str = ""
+    checksums: bytes = b""
     downloaded: bytes = b""
     is_used: bool = True
     is_observed: bool = False
@@ -389,7 +391,8 @@ class OpenVersion(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def versions(self) -> tuple[PastVersion, ...]:
         """All versions that a program may have open, oldest first."""
-        return (*self.older, PastVersion(self.path, self.version, self.content, self.size))
+        latest = PastVersion(self.path, self.version, self.content, self.size, self.checksums)
+        return (*self.older, latest)
 
     @property
     def awaits_read(self) -> bool:

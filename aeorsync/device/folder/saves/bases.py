@@ -2,12 +2,13 @@
 
 When a download replaces a version that a program has used, the journal keeps that version
 (`OpenVersion`), and `stages.stale_saves` judges the next save with it. A further download adds the
-version that it replaces, unless nobody has read that one. A record has no text, so a download
-costs little more. It ends when:
+version that it replaces, unless nobody has read that one. A record has no text, only checksums
+(`saves.texts`), so a download costs little more. It ends when:
 
     a save replaces the download, unless it only appends
     the computer has restarted since a program can have loaded the version
-    `_MAX_RECORD_AGE_NS` have passed since the download, unless the file is still observed
+    `_MAX_RECORD_AGE_NS` have passed since the download, unless the file is still observed.
+    If it has checksums, it only stops requiring a read then
 
 A single run requires a read since the last write before it counts a version as used, so that
 scripts can overwrite their own files between runs. It still compares their texts.
@@ -17,9 +18,8 @@ while it unlocks it, and then reads it again for the checksum with which it dete
 """
 
 import heapq
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
-from itertools import filterfalse
 from typing import Final
 
 from msgspec.structs import replace
@@ -33,7 +33,7 @@ from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.model.local import Fingerprint, SyncedState
 from aeorsync.device.folder.model.steps import DeleteLocal
 from aeorsync.device.folder.saves.reads import MAX_WATCHED_FILES, DiskReads, ReadEvidence
-from aeorsync.device.folder.saves.texts import VersionTexts
+from aeorsync.device.folder.saves.texts import read_checksums
 from aeorsync.device.folder.scan.program_files import is_git_bookkeeping
 from aeorsync.errors import AeorError
 from aeorsync.runtime.clock import WallClock
@@ -56,7 +56,6 @@ class SaveBases:
         self, root: SafeRoot, ledger: Ledger, clock: WallClock, reads: ReadEvidence | None = None
     ) -> None:
         self.is_watching = False
-        self.texts = VersionTexts(root)
         self.reads = reads or DiskReads(root)
         self._root = root
         self._ledger = ledger
@@ -64,6 +63,7 @@ class SaveBases:
         self._clock = clock
         self._unrecorded: dict[str, OpenVersion] = {}
         self._has_new_downloads = False
+        self._checksummed_count = 0  # since the last `update`
         self._waiting_since: dict[str, float] = {}
         uptime_s = processes.uptime_s()
         self._booted_ns = 0 if uptime_s is None else clock.now_ns() - int(uptime_s * NS_PER_S)
@@ -86,8 +86,11 @@ class SaveBases:
                 return False
             record = replace(record, is_observed=self.reads.watch(path, location))
             self._has_new_downloads = True
-            if record.content == synced.content:
-                self.texts.remember(path, synced)
+        is_bulk = self._checksummed_count >= MAX_WATCHED_FILES
+        if record.is_used and record.content == synced.content and not is_bulk:
+            checksums = read_checksums(self._root, path, synced.fingerprint)
+            record = replace(record, checksums=checksums)
+            self._checksummed_count += 1
         self._unrecorded[path] = record
         return True
 
@@ -155,6 +158,7 @@ class SaveBases:
 
         The evidence would be lost if the client stopped before the server is reachable again.
         """
+        self._checksummed_count = 0
         if paths is None:
             # Other records gather no evidence. An outdated one is removed by the next save.
             recorded = [path for path, one in self._records.all().items() if one.awaits_read]
@@ -173,20 +177,19 @@ class SaveBases:
         self.reads.retain(observed)
         if paths is None:
             now_ns = self._clock.now_ns()
-            ended = (
-                path
-                for path, record in records.items()
-                if self._has_expired(record, now_ns, is_observed=path in observed)
+            self._store(
+                {
+                    path: aged
+                    for path, record in records.items()
+                    if (aged := self._age(path, record, now_ns, observed)) != record
+                    if not self._has_unsent_save(path)
+                }
             )
-            self._store(dict.fromkeys(filterfalse(self._has_unsent_save, ended)))
             for path, synced in observed.items():  # the client may have been restarted
                 with suppress(AeorError):
                     if not _is_changed(self._root.fingerprint(path), synced):
                         self.reads.watch(path, path)
             self.reads.retain(observed)
-        self.texts.retain(
-            version.content for record in records.values() for version in record.versions
-        )
 
     def close(self) -> None:
         """Store all evidence if the ledger can be written, and stop observing files."""
@@ -271,9 +274,18 @@ class SaveBases:
         latest = heapq.nlargest(MAX_WATCHED_FILES, unread, key=lambda at: records[at].used_ns)
         return self._ledger.synced_states(latest)
 
-    def _has_expired(self, record: OpenVersion, now_ns: int, *, is_observed: bool) -> bool:
+    def _age(
+        self, path: str, record: OpenVersion, now_ns: int, observed: Container[str]
+    ) -> OpenVersion | None:
+        """Return what is left of a record by now."""
+        if self.is_closed_by_restart(record, now_ns):
+            return None
         is_old = now_ns - (record.replaced_ns or record.used_ns) > _MAX_RECORD_AGE_NS
-        return (is_old and not is_observed) or self.is_closed_by_restart(record, now_ns)
+        if not is_old or path in observed:
+            return record
+        synced = self._ledger.synced_state(path)
+        is_current = synced is not None and synced.content == record.downloaded
+        return replace(record, is_used=False) if is_current and record.checksums else None
 
     def _has_unsent_save(self, path: str) -> bool:
         synced = self._ledger.synced_state(path)

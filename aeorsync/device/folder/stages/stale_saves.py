@@ -37,10 +37,8 @@ from msgspec.structs import replace
 from aeorsync.core.text_origin import (
     MAX_TEXT_SIZE,
     EditMatch,
-    Text,
     find_origin,
     is_certain_origin,
-    parse_text,
 )
 from aeorsync.core.times import NS_PER_S
 from aeorsync.device.folder.disk.file_content import hash_file
@@ -50,7 +48,7 @@ from aeorsync.device.folder.model.local import SyncedState
 from aeorsync.device.folder.model.steps import Plan, Upload
 from aeorsync.device.folder.pair import SyncPair
 from aeorsync.device.folder.saves.git_writes import is_written_by_git
-from aeorsync.device.folder.saves.texts import read_start
+from aeorsync.device.folder.saves.texts import fetch_version, parse_versions, read_text
 from aeorsync.device.folder.scan.program_files import is_git_bookkeeping
 from aeorsync.errors import AeorError, UnavailableError
 from aeorsync.runtime import blocking
@@ -82,8 +80,8 @@ async def correct_bases(pair: SyncPair, plan: Plan, paths: frozenset[str]) -> No
     plan.uploads = [corrected.get(upload.path, upload) for upload in plan.uploads]
 
 
-type _Contents = dict[PastVersion, bytes] | None
-"""The versions that could be read, oldest first. None if the server could not answer."""
+type _Contents = dict[PastVersion, bytes | None] | None
+"""The versions and their contents, if kept, oldest first. None if the server could not answer."""
 
 
 def _examine_saves(pair: SyncPair, uploads: tuple[Upload, ...]) -> list[_Save]:
@@ -135,22 +133,18 @@ class _Save:
         version = synced.version if pending is None else pending.version
         self._current = PastVersion(self.path, version, synced.content, synced.fingerprint.size)
         self._record = self._advance_record()
-        self._text: Text | None = None
-        if self._record is not None and upload.fingerprint.size <= MAX_TEXT_SIZE:
-            with suppress(AeorError, OSError):
-                self._text = parse_text(read_start(pair.root, self.path, MAX_TEXT_SIZE))
+        self._text = read_text(pair.root, self.path, upload.fingerprint) if self._record else None
 
     async def read_versions(self) -> _Contents:
         """Return the versions with which the save can be compared, including the synced one."""
         if self._record is None or self._text is None or self._current.size > MAX_TEXT_SIZE:
             return {}
         versions = (*self._record.versions, self._record.appended_to, self._current)
-        read = partial(self._pair.save_bases.texts.read, self._pair.server, self._pair.scope)
+        fetch = partial(fetch_version, self._pair.server, self._pair.scope)
         try:
-            found = {one: await read(one) for one in versions if one is not None}
+            return {one: await fetch(one) for one in versions if one is not None}
         except UnavailableError:
             return None
-        return {version: data for version, data in found.items() if data is not None}
 
     def judge(self, contents: _Contents) -> Upload:
         """Return the upload with the base that the table in the module docstring gives it."""
@@ -198,12 +192,12 @@ class _Save:
         return None if is_appended or is_closed else record
 
     def _compare(
-        self, record: OpenVersion, contents: dict[PastVersion, bytes]
+        self, record: OpenVersion, contents: dict[PastVersion, bytes | None]
     ) -> tuple[EditMatch, PastVersion | None]:
         """Return what the save's text shows, and the version that a stale save is made from."""
         latest = record.versions[-1]
-        texts = {one: text for one, data in contents.items() if (text := parse_text(data))}
         save = self._text
+        texts = {} if save is None else parse_versions(contents, save)
         if save is None or self._current not in texts or texts.keys().isdisjoint(record.versions):
             return EditMatch.TIE, latest
         match, position = find_origin(save, list(texts.values()))

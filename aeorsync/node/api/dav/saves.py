@@ -39,7 +39,11 @@ from aeorsync.core.versions import Content, Entry, Kind, Vector, Version, covers
 from aeorsync.errors import DeniedError
 from aeorsync.node.api.dav.clients import user_agent_digest
 from aeorsync.node.api.dav.conflict_copies import conflict_copies_of
-from aeorsync.node.api.dav.stale_saves import StaleSave, find_stale_save
+from aeorsync.node.api.dav.stale_saves import (
+    StaleSave,
+    find_stale_save,
+    find_stale_save_without_history,
+)
 from aeorsync.node.api.request.credentials import client_address
 from aeorsync.node.api.web.endpoint import Call
 from aeorsync.node.storage.changes import backups
@@ -192,7 +196,11 @@ class ClientReads:
         first, *later = (by_digest.get(one) for one in (*read.earlier.digests, read.seen.content))
         # An empty file is only the first step of a save.
         later = [one for one in later if one is None or one.content.size]
-        return find_stale_save(self._call, save, [first, *later], is_read=True)
+        had = [first, *later]
+        stale = find_stale_save(self._call, save, had, is_read=True)
+        if stale is None and len(kept) > 1 and had[-2:] == [None, kept[-1]]:
+            return find_stale_save_without_history(self._call, save, *kept[-2:])
+        return stale
 
     # Deleting and moving
 

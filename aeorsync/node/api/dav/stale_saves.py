@@ -4,6 +4,7 @@
     ----------                    ------------------------------------------
     has read that version         if its text comes from one that the client had before
     has written that version      likewise, if it did so from another address
+    had one that is not kept      if its text lacks a line that someone else has just added
     has no record of the file     if its text comes from one of the last versions; or if the
                                   client wrote one of those, and the text leaves a doubt
 
@@ -100,6 +101,23 @@ def find_stale_save(
     return (
         StaleSave(newest, UNMERGED_BASE) if is_doubted and match is not EditMatch.WHOLE else None
     )
+
+
+def find_stale_save_without_history(
+    call: Call, save: bytes | Content, previous: Version, newest: Version
+) -> StaleSave | None:
+    """Judge a save if the version that the client had before the newest is not kept. Blocking.
+
+    The last one that is kept stands in for it, so a text needs all that someone has added since.
+    """
+    if newest.author == call.intent.author:
+        return None
+    saved, current = _read_text(call, save), _read_text(call, newest.content)
+    if saved is None or current is None or (earlier := _read_text(call, previous.content)) is None:
+        return None
+    earlier.is_approximate = True
+    is_stale = find_origin(saved, [earlier, current]).match is EditMatch.STALE
+    return StaleSave(newest, UNMERGED_BASE) if is_stale else None
 
 
 def _read_text(call: Call, content: bytes | Content) -> Text | None:
