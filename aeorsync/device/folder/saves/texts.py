@@ -59,7 +59,7 @@ async def fetch_version(server: Server, scope: RemoteScope, version: PastVersion
     return data if content_hash(data) == version.content else None
 
 
-def parse_versions(
+def assemble_texts(
     contents: Mapping[PastVersion, bytes | None], save: Text
 ) -> dict[PastVersion, Text]:
     """Return the texts among fetched versions, in order, and rebuild those that were not kept."""

@@ -48,7 +48,7 @@ from aeorsync.device.folder.model.local import SyncedState
 from aeorsync.device.folder.model.steps import Plan, Upload
 from aeorsync.device.folder.pair import SyncPair
 from aeorsync.device.folder.saves.git_writes import is_written_by_git
-from aeorsync.device.folder.saves.texts import fetch_version, parse_versions, read_text
+from aeorsync.device.folder.saves.texts import assemble_texts, fetch_version, read_text
 from aeorsync.device.folder.scan.program_files import is_git_bookkeeping
 from aeorsync.errors import AeorError, UnavailableError
 from aeorsync.runtime import blocking
@@ -197,7 +197,7 @@ class _Save:
         """Return what the save's text shows, and the version that a stale save is made from."""
         latest = record.versions[-1]
         save = self._text
-        texts = {} if save is None else parse_versions(contents, save)
+        texts = {} if save is None else assemble_texts(contents, save)
         if save is None or self._current not in texts or texts.keys().isdisjoint(record.versions):
             return EditMatch.TIE, latest
         match, position = find_origin(save, list(texts.values()))
