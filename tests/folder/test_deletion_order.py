@@ -1,7 +1,9 @@
 """No deletion reaches the server before the new file that may be its replacement."""
 
 import asyncio
+import os
 import random
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Never
@@ -19,6 +21,7 @@ from aeorsync.device.folder.upload import push
 from aeorsync.device.folder.upload.large_files import LargeUpload
 from aeorsync.device.folder.watch import triggers
 from aeorsync.errors import TooLargeError
+from aeorsync.system import files
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from tests.folder.scenarios import (
     Person,
@@ -182,6 +185,70 @@ def test_the_versions_of_a_conflict_wait_with_their_file(a: Person, b: Person, g
     gate.refuse()
     sync(a, b)
     assert b.texts == {"merged.txt": "by both"}
+
+
+@pytest.fixture
+def unreadable(monkeypatch: pytest.MonkeyPatch) -> set[str]:
+    """The names of the directories that the client may not open, even as root."""
+    names, open_subdirectory = {"box"}, files.open_subdirectory
+
+    def refuse(name: str, directory: int) -> int:
+        if name in names:
+            raise PermissionError(13, "Permission denied")
+        return open_subdirectory(name, directory)
+
+    monkeypatch.setattr(files, "open_subdirectory", refuse)
+    return names
+
+
+def report_unreadable_box(who: Person) -> None:
+    (who.path / "box").mkdir()
+    assert paths_and_reasons(who.sync().problems) == [("box", ProblemReason.UNREADABLE)]
+    time.sleep(0.02)  # for a later ctime
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+def test_a_move_into_a_directory_that_was_reported_as_unreadable_is_no_deletion(
+    a: Person, gate: Gate, unreadable: set[str], *, is_full: bool
+) -> None:
+    a.create_files("thesis.odt", "junk")
+    report_unreadable_box(a)
+    rename_and_save(a, "thesis.odt", "box/final.odt")
+    if not is_full:
+        scan_only(a, "box")
+        scan_only(a, "thesis.odt")
+    assert ("thesis.odt", HELD) in paths_and_reasons(a.sync().problems)
+    a.delete("junk")
+    a.sync()
+    assert gate.names == {"thesis.odt"}
+
+    unreadable.clear()
+    gate.refuse("final.odt")
+    a.sync()
+    assert gate.names == {"thesis.odt"}
+    gate.refuse()
+    assert not a.sync().problems
+    assert gate.names == {"final.odt"}
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+@pytest.mark.parametrize("box", ["is unchanged", "changed before", "is not writable"])
+@pytest.mark.usefixtures("unreadable")
+def test_an_unreadable_directory_that_received_no_move_delays_no_deletion(
+    a: Person, gate: Gate, monkeypatch: pytest.MonkeyPatch, box: str, *, is_full: bool
+) -> None:
+    a.create_files("junk")
+    report_unreadable_box(a)
+    if box != "is unchanged":
+        a.write("box/log", "by another program")
+    if box == "changed before":
+        a.sync()
+    elif box == "is not writable":
+        monkeypatch.setattr(os, "access", lambda *_: False)
+        monkeypatch.setattr(files, "is_own", lambda *_: False)
+    a.delete("junk")
+    a.sync_scope(ScanScope("local", None if is_full else frozenset(["junk"])))
+    assert gate.names == set()
 
 
 async def test_a_watcher_follows_a_refused_file_through_further_saves(

@@ -72,6 +72,7 @@ NOT_MOVED_WITH_ITEMS = {
         "reported_losses",
     ),
     "a release is for one path, so a moved deletion is held again": ("held_behind_uploads",),
+    "the scan that reports the new path records it": ("unreadable_directories",),
     "they end before a pass follows moves": ("replacing", "unconfirmed_commits"),
     "they move when the mount shows the new name (`OnlineFiles.move_pins`)": ("pins",),
     "they only list paths, which later steps examine again": ("backlog", "listing"),

@@ -107,3 +107,21 @@ def test_a_move_to_a_damaged_folder_is_not_sent_as_a_deletion(
     ledger.write_bytes(intact)
     assert folders.old.once().returncode == 0
     assert folders.can_read("new/menu.txt")
+
+
+def test_a_move_to_a_folder_that_cannot_be_opened_is_not_sent_as_a_deletion(
+    node: NodeProcess, tmp_path: Path
+) -> None:
+    folders = TwoFolders(node, tmp_path)
+    root, aside = folders.new.root, tmp_path / "aside"
+    (folders.old.root / "menu.txt").rename(root / "menu.txt")
+    root.rename(aside)
+    root.symlink_to(root)  # unlike a lack of permission, a loop also stops root
+    done = folders.old.once()
+    assert done.returncode == Exit.MASS_DELETION
+    assert_mentions(done.stdout + done.stderr, "menu.txt", str(root), "release")
+    assert folders.can_read("old/menu.txt")
+    root.unlink()
+    aside.rename(root)
+    assert folders.old.once().returncode == 0
+    assert folders.can_read("new/menu.txt")

@@ -563,6 +563,8 @@ class Journal:
         """Deletions that need the user's release (`guard.holds`)."""
         self.held_behind_uploads = PathRecords(texts, "held-behind", _RELEASE_CODEC)
         """The `waiting_deletions` that the user was told of, and may release."""
+        self.unreadable_directories = PathRecords(texts, "unreadable", NUMBER_CODEC)
+        """The ctimes up to which they have received no move (`stages.unreadable_directories`)."""
         self.share_deletions = PathRecords(texts, "share-deletion", NUMBER_CODEC)
         """When unconfirmed deletions in shares were planned (`guard.share_deletions`)."""
 

@@ -8,6 +8,7 @@ A file is *new* if its path was not synced, or had another inode.
     was found with the deletion                   always
     was found before, and is on its way           if it was written within `RECENT_NS`
     was reported as a problem before              the same, in its directory, with its extension
+    is a directory that stays unreadable          if it has changed (`unreadable_directories`)
 
 A deletion also waits while a sibling folder cannot be searched, since the file may have moved
 there. A proven move waits only for its new path, and a deletion that makes way for an upload never
@@ -47,6 +48,7 @@ from aeorsync.device.folder.model.waits import (
 )
 from aeorsync.device.folder.pair import ScanScope, SyncPair
 from aeorsync.device.folder.scan.same_file import Match, find_file_moves
+from aeorsync.device.folder.stages import unreadable_directories
 from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
 
@@ -77,22 +79,26 @@ async def tracking(
     context: PassContext,
     plan: Plan,
     changes: LocalChanges,
-    skipped: Iterable[Problem],
+    skipped: Collection[Problem],
 ) -> AsyncIterator[None]:
     """Fill `PassContext.deletion_order` for the execution of a plan, and store what still waits.
 
     ``skipped`` are the problems of the scan that has found the ``changes``.
     """
     deleted = _find_deleted(changes) if pair.may_upload and pair.options.delete_remote else set()
-    if not (deleted or pair.waiting_deletions):
+    if deleted or pair.waiting_deletions:
+        tracker = _DeletionTracker(pair, scan_scope, context, plan)
+        await blocking.run(tracker.prepare, deleted, changes, skipped)
+        try:
+            yield
+        finally:
+            await blocking.run_shielded(tracker.finish)
+    else:
         yield
-        return
-    tracker = _DeletionTracker(pair, scan_scope, context, plan)
-    await blocking.run(tracker.prepare, deleted, changes, skipped)
-    try:
-        yield
-    finally:
-        await blocking.run_shielded(tracker.finish)
+    if scan_scope.paths is None or skipped or pair.problem_paths:
+        scanned = None if scan_scope.paths is None else scan_scope.named_paths()
+        unread = [problem.path for problem in skipped if problem.why in _READ_FAILURES]
+        await blocking.run(unreadable_directories.record_ctimes, context, unread, scanned)
 
 
 def _find_deleted(changes: LocalChanges) -> set[str]:
@@ -147,6 +153,8 @@ class _DeletionTracker:
             if not local.is_within(path, self._known_problems)
         }
         found_now |= self._find_on_their_way(unexplained)
+        changed = unreadable_directories.find_changed(self._context) & self._known_problems
+        found_now |= self._still_among(changed, new_files)
 
         self._groups = self._update_stored(deleted, new_files, found_now)
         deleted = deleted.difference(*(group.paths for group in self._groups))
@@ -187,7 +195,7 @@ class _DeletionTracker:
         If a group's new file is gone, its deletions wait for all new files of this pass.
         """
         groups, backlog = list[WaitingDeletions](), self._find_backlog()
-        open_paths, open_files = set[str](), set(found_now)
+        open_paths, open_files, awaited = set[str](), set(found_now), set[str]()
         for group in self._pair.waiting_deletions:
             paths = self._still_among(group.paths, deleted)
             files = self._still_among(group.new_files - {_BACKLOG}, new_files)
@@ -196,6 +204,9 @@ class _DeletionTracker:
             else:
                 open_paths |= paths
                 open_files |= files | (backlog & group.new_files)
+                awaited |= group.new_files - {_BACKLOG}
+        if awaited:  # an unreadable directory may have become readable
+            open_files.update(path for path in new_files if local.is_within(path, awaited))
         return [*groups, WaitingDeletions(frozenset(open_paths), frozenset(open_files))]
 
     def _find_new_files(self, changes: LocalChanges, skipped: Iterable[Problem]) -> set[str]:
