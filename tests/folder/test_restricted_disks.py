@@ -4,6 +4,7 @@ import asyncio
 import os
 import unicodedata
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -139,9 +140,10 @@ def test_a_case_only_rename_waits_while_a_file_in_the_directory_is_open(
 
 
 def sync_while_editing(who: Person, edit: Callable[[], object]) -> Outcome:
-    """Sync on macOS, and call ``edit`` in place of each wait for an ignore file."""
+    """Sync without detecting writers. Call ``edit`` in place of each wait for an ignore file."""
+    system = replace(MACOS, volume=MACOS.volume._replace(detects_writers=False))
     with (
-        restricting(MACOS, who.path),
+        restricting(system, who.path),
         patch.object(ignore, "QUIET_S", 3600.0),
         patch.object(clock, "sleep", lambda _: edit()),
     ):

@@ -29,7 +29,6 @@ CHECKS = [one for one in find_checks() if one.part in {"changes", "files", "volu
 LACKING = {
     "macos": {
         "changes-access_watch_reports_the_first_access",
-        "files-open_writer",
         "volumes-sync",
     },
     "windows": {
@@ -137,10 +136,8 @@ def test_reading_a_placeholder_downloads_it(windows: int, tmp_path: Path) -> Non
     assert not files.is_placeholder(files.stat("f", windows))
 
 
-def test_macos_ignores_case_and_unicode_form_and_detects_no_writer(tmp_path: Path) -> None:
+def test_macos_ignores_case_and_unicode_form(tmp_path: Path) -> None:
     (tmp_path / "Büro").touch()
-    with restricting(MACOS, tmp_path), programs.hold_open(tmp_path / "Büro", share=""):
+    with restricting(MACOS, tmp_path):
         assert stat.S_ISREG(files.stat(tmp_path / "bu\u0308ro").st_mode)
-        with FileDescriptor(files.open_to_read(tmp_path / "Büro")) as file:
-            assert not files.is_open_for_writing(file)
     assert os.listdir(tmp_path) == ["Büro"]  # noqa: PTH208

@@ -308,8 +308,6 @@ class _ConflictCopyUpdater:
                 with self._context.root.open_parent(path) as (folder, name):
                     if (fingerprint := folder.fingerprint(name)) is not None:
                         self._require_unedited(folder, path, copy, fingerprint)
-                        if self._context.replaced_files is not None:
-                            self._context.replaced_files.keep(folder, name, fingerprint, copy.path)
                         folder.remove(name, fingerprint)
                         folder.sync()
             except ParentGoneError:

@@ -18,7 +18,6 @@ from aeorsync.device.folder.model.remote import RemoteScope, Server
 from aeorsync.device.folder.plan.growing_directories import GrowingDirectories
 from aeorsync.device.folder.plan.open_files import OpenFiles
 from aeorsync.device.folder.saves.bases import SaveBases
-from aeorsync.device.folder.saves.replaced_files import ReplacedFiles
 from aeorsync.device.folder.transfers import TransferManager
 from aeorsync.runtime.clock import WallClock
 
@@ -73,7 +72,6 @@ class SyncPair(msgspec.Struct):
 
     Attributes:
         save_bases: Tracks the versions that programs have open.
-        replaced_files: The replaced and deleted files that programs may still write.
         backlog: The additions that wait for later passes (`stages.set_aside`).
         private: The same object as ``server`` if the folder is private, otherwise None.
         private_folders: Recognizes this machine's private folders on disk.
@@ -119,7 +117,6 @@ class SyncPair(msgspec.Struct):
     clock: WallClock
     transfers: TransferManager
     save_bases: SaveBases
-    replaced_files: ReplacedFiles
     backlog: Backlog
     private: PrivateServer | None = None
     private_folders: PrivateFolders = msgspec.field(default_factory=PrivateFolders)

@@ -56,7 +56,6 @@ from aeorsync.device.folder.moves import synced_path
 from aeorsync.device.folder.pair import ScanScope, SyncPair
 from aeorsync.device.folder.saves.bases import SaveBases
 from aeorsync.device.folder.saves.polling import poll_reads
-from aeorsync.device.folder.saves.replaced_files import ReplacedFiles
 from aeorsync.device.folder.stages.shares import convert_to_home
 from aeorsync.device.folder.status import Status, read_status
 from aeorsync.device.folder.sync_pass import SyncPass
@@ -222,7 +221,6 @@ class FolderSync:
             PassTriggers,
             listen_to_current_path,
             listen_to_folder,
-            listen_to_replaced_files,
         )
 
         # Loaded now: the first change must not wait for them, and an upgrade may replace them.
@@ -252,7 +250,6 @@ class FolderSync:
                 listen_to_current_path(pair, triggers),
                 self._rescan_after_releases(triggers),
                 self._rescan_after_refill(triggers),
-                listen_to_replaced_files(pair.replaced_files, triggers, watch.pace),
                 poll_confirmations(pair, triggers, watch.pace),
                 self._lend_in_background(),
                 poll_reads(pair.save_bases.reads, self._has_pass_ended),
@@ -392,7 +389,6 @@ class FolderSync:
 
     def _release_idle_disk(self) -> None:
         if self._may_be_ejected and not self._is_in_pass and self._open_pair.transfers.is_idle:
-            self._open_pair.replaced_files.close_unchanged()
             self._open_pair.root.release()
             if self.folder_lock:
                 self.folder_lock.suspend()
@@ -673,7 +669,6 @@ class FolderSync:
             save_bases=SaveBases(
                 root, ledger, clock, None if self._on_demand is None else self._on_demand.reads
             ),
-            replaced_files=ReplacedFiles(root, ledger, clock),
             backlog=Backlog(ledger),
             waiting_deletions=ledger.journal.waiting_deletions or [],
             private=self._private,
@@ -688,7 +683,6 @@ class FolderSync:
             if self._pair is not None:
                 if not self.options.dry_run:
                     self._pair.save_bases.close()
-                self._pair.replaced_files.close()
                 self._pair.backlog.clear()
                 self._increment_generation()
                 if self._full_pass_ms:

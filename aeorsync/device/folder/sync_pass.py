@@ -99,7 +99,6 @@ class SyncPass:
             urgent_changes,
             pair.tries,
             save_bases=pair.save_bases,
-            replaced_files=pair.replaced_files,
             lender=pair.lender,
         )
         self._ledger = pair.ledger
@@ -120,10 +119,8 @@ class SyncPass:
         offered = {
             path for path in finished if path in transfers.uploads or path in transfers.downloads
         }
-        replaced = self._pair.replaced_files
-        rescued = await blocking.run(replaced.rescue, self._context.report) if replaced else set()
         if self._scan_scope.paths is not None:
-            paths = self._scan_scope.paths | finished | transfers.read_ahead.paths | rescued
+            paths = self._scan_scope.paths | finished | transfers.read_ahead.paths
             paths |= self._pair.moved_out_of_sight | self._pair.waiting_for_moves
             paths |= waiting_deletions.find_deletions_behind(self._pair, paths)
             self._scan_scope = replace(self._scan_scope, paths=paths)

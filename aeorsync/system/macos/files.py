@@ -1,7 +1,4 @@
-"""The ``files`` part for macOS.
-
-macOS has no leases, so a program that has a file open for writing cannot be detected.
-"""
+"""The ``files`` part for macOS."""
 
 import os
 from contextlib import suppress
@@ -15,7 +12,7 @@ from aeorsync.system.macos.attributes import (
     remove_attribute,
     set_attribute,
 )
-from aeorsync.system.macos.native import mounts
+from aeorsync.system.macos.native import mounts, open_files
 from aeorsync.system.macos.native.feature import scratch_file
 from aeorsync.system.macos.paths import real_path
 from aeorsync.system.macos.rename import exchange, rename_no_replace
@@ -91,8 +88,13 @@ def is_open_elsewhere(descriptor: int) -> bool:  # noqa: ARG001
     return False
 
 
-def is_open_for_writing(descriptor: int) -> bool:  # noqa: ARG001
-    return False
+def is_open_for_writing(descriptor: int) -> bool:
+    """Search the processes, because macOS has no leases. Only a file in use costs that much."""
+    may_be_open_elsewhere = open_files.USE_TEST.load()
+    if may_be_open_elsewhere is not None and not may_be_open_elsewhere(descriptor):
+        return False
+    processes = open_files.PROCESSES.load()
+    return processes is not None and processes.has_writer(descriptor)
 
 
 def ensure_next_write_updates_times(descriptor: int) -> None:

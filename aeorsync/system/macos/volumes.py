@@ -9,7 +9,7 @@ from typing import Final
 from aeorsync.system.interface.files import StrPath
 from aeorsync.system.interface.volumes import UNKNOWN_DISK, Capabilities, Space, WalIndex
 from aeorsync.system.macos import paths, writing
-from aeorsync.system.macos.native import attributes, mounts
+from aeorsync.system.macos.native import attributes, mounts, open_files
 from aeorsync.system.posix import volumes as posix
 from aeorsync.system.posix.files import open_directory
 from aeorsync.system.posix.volumes import name_error, volume_id
@@ -41,7 +41,7 @@ def capabilities(descriptor: int) -> Capabilities:
         preserves_names=False,
         ignores_case=True if kind in _FAT else None,  # APFS and HFS+ come in both kinds
         is_network=mount is not None and not mount.is_local,
-        detects_writers=False,
+        detects_writers=open_files.PROCESSES.load() is not None,
     )
 
 

@@ -60,7 +60,6 @@ def test_a_file_is_replaced_atomically_and_only_if_its_fingerprint_matches(
 
 
 @pytest.mark.parametrize("verb", ["place", "remove"])
-@needs(Capability.WRITER_DETECTION)
 def test_a_file_that_another_program_is_writing_is_not_replaced_or_removed(
     root: SafeRoot, folder: Directory, verb: str
 ) -> None:

@@ -12,8 +12,6 @@ from aeorsync.device.folder.scan.ignore import IGNORE_FILE_NAME, MAX_FILE_SIZE, 
 from aeorsync.device.folder.scan.patterns import MAX_PATTERNS, parse
 from aeorsync.system import files, volumes
 from tests.support.folders.local import ScannedFolder
-from tests.support.restricted.selection import needs
-from tests.support.restricted.systems import Capability
 
 
 @pytest.fixture(autouse=True)
@@ -137,7 +135,6 @@ def test_an_ignore_file_must_be_a_regular_file(world: ScannedFolder) -> None:
     assert {one.path for one in world.problems} == {"a", "build"}
 
 
-@needs(Capability.WRITER_DETECTION)
 def test_the_scan_waits_for_an_ignore_file_that_is_being_written(world: ScannedFolder) -> None:
     with (world.path / IGNORE_FILE_NAME).open("w") as file:
         assert not world.scan()

@@ -83,6 +83,32 @@ def test_sync_and_watch_transfer_changes_both_ways(mac: Mac, tmp_path: Path) -> 
         assert "Traceback" not in watcher.communicate()[0]
 
 
+@pytest.mark.parametrize("mac", [True], ids=["native-calls"], indirect=True)
+def test_a_single_run_leaves_open_files_alone_so_later_writes_are_kept(
+    mac: Mac, tmp_path: Path
+) -> None:
+    arguments = "sync", tmp_path, f"{mac.node.url}/logs"
+    for name in ("replaced", "deleted", "closed"):
+        mac.node.put(f"/logs/{name}", b"old")
+    mac.run(*arguments)
+    with (tmp_path / "replaced").open("ab") as one, (tmp_path / "deleted").open("ab") as other:
+        mac.node.put("/logs/replaced", b"theirs")
+        mac.node.put("/logs/closed", b"new")
+        mac.node.request("DELETE", "/files/logs/deleted").raise_for_status()
+        mac.start(*arguments).communicate()
+        assert (tmp_path / "closed").read_bytes() == b"new"
+        one.write(b" 1")
+        other.write(b" 2")
+    mac.start(*arguments).communicate()
+    assert sorted(map(Path.read_bytes, tmp_path.iterdir())) == [
+        b"new",
+        b"old 1",
+        b"old 2",
+        b"theirs",
+    ]
+    assert read_on_server(mac, "/logs/deleted") == b"old 2"
+
+
 def read_if_present(path: Path) -> bytes:
     try:
         return path.read_bytes()
@@ -112,4 +138,5 @@ def test_check_system_passes_and_names_the_calls_that_fell_back(mac: Mac, tmp_pa
     report = json.loads(mac.run("check-system", tmp_path, "--json"))
     calls = {"F_FULLFSYNC", "F_GETPATH", "F_PREALLOCATE", "FSEvents", "fstatfs", "renameatx_np"}
     calls |= {"extended attributes", "access control lists", "kern.bootsessionuuid"}
+    calls |= {"proc_pidfdinfo", "FSIOC_FD_ONLY_OPEN_ONCE"}
     assert calls & {*report["fallbacks"]} == (set() if mac.has_library else calls)

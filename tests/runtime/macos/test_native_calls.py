@@ -6,18 +6,20 @@ import os
 import resource
 import socket
 import struct
+import subprocess
 import unicodedata
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from aeorsync.system import fallbacks
 from aeorsync.system.interface.changes import FileChange
-from aeorsync.system.interface.files import ExchangeUnsupportedError
+from aeorsync.system.interface.files import ExchangeUnsupportedError, FileDescriptor
 from aeorsync.system.macos import changes, files, network, processes, user, volumes
 from aeorsync.system.macos.native import (
     access_lists,
@@ -26,6 +28,7 @@ from aeorsync.system.macos.native import (
     fsevents,
     identifiers,
     mounts,
+    open_files,
     renames,
 )
 from tests.support.fake_macos.library import BOOT_ID, MODIFIED, RENAMED, FakeLibrary, failing_with
@@ -33,7 +36,7 @@ from tests.support.folders.local import texts
 
 FEATURES = [
     *(module.FEATURE for module in (access_lists, attributes, fsevents, mounts, renames)),
-    *(identifiers.BOOT_ID, identifiers.MACHINE_ID),
+    *(identifiers.BOOT_ID, identifiers.MACHINE_ID, open_files.PROCESSES, open_files.USE_TEST),
 ]
 TAGS = "com.apple.metadata:_kMDItemUserTags"
 EVERYONE = bytes.fromhex("abcdefabcdefabcdefabcdef0000000c")
@@ -110,6 +113,8 @@ def test_without_the_library_every_call_falls_back_and_is_recorded(
     assert files.real_path(opened()) == str(tmp_path)
     assert files.read_metadata(opened("b")).attributes == ()
     assert not volumes.capabilities(opened()).has_attributes
+    assert not volumes.capabilities(opened()).detects_writers
+    assert not files.is_open_for_writing(opened("b"))
     assert volumes.space(tmp_path).total
     assert (processes.boot_id(), user.machine_id()) == ("", b"")
     with pytest.raises(OSError, match="FSEvents is not available"):
@@ -130,6 +135,10 @@ def test_without_the_library_every_call_falls_back_and_is_recorded(
         (attributes.FEATURE, "fgetxattr"),
         (attributes.FEATURE, "fremovexattr"),
         (access_lists.FEATURE, "acl_set_fd_np"),
+        (open_files.USE_TEST, "ffsctl"),
+        (open_files.PROCESSES, "proc_listpids"),
+        (open_files.PROCESSES, "proc_pidinfo"),
+        (open_files.PROCESSES, "proc_pidfdinfo"),
         (identifiers.BOOT_ID, "sysctlbyname"),
         (identifiers.MACHINE_ID, "gethostuuid"),
         (fsevents.FEATURE, "FSEventStreamCreate"),
@@ -164,6 +173,40 @@ def test_a_self_check_never_runs_in_the_working_directory(
     assert fallbacks.recorded() == {
         "renameatx_np": "its self-check failed (No such file or directory)"
     }
+
+
+# Open files
+
+
+@pytest.mark.starts_process
+@pytest.mark.parametrize("has_use_test", [True, False])
+@pytest.mark.parametrize(("mode", "writes"), [("rb", False), ("ab", True), ("r+b", True)])
+def test_a_writer_in_another_process_is_found_even_after_a_rename(
+    library: FakeLibrary, tmp_path: Path, mode: str, *, writes: bool, has_use_test: bool
+) -> None:
+    if not has_use_test:
+        library.ffsctl = failing_with(errno.ENOTTY)
+    a, b = write_two_files(tmp_path)
+    with a.open(mode) as file:
+        program = subprocess.Popen(["/bin/cat"], stdin=subprocess.PIPE, pass_fds=[file.fileno()])
+    library.pids += [*[0] * 1500, program.pid]  # more than the first buffer holds
+    a = a.rename(tmp_path / "displaced")
+    with (
+        FileDescriptor(files.open_to_read(a)) as used,
+        FileDescriptor(files.open_to_read(b)) as unused,
+    ):
+        with program:
+            assert files.is_open_for_writing(used) == writes
+            assert not files.is_open_for_writing(unused)
+        assert not files.is_open_for_writing(used)
+
+
+def test_no_process_is_searched_for_an_unused_file(library: FakeLibrary, tmp_path: Path) -> None:
+    assert open_files.PROCESSES.load()
+    library.proc_listpids = Mock(return_value=0)
+    with FileDescriptor(files.open_to_read(write_two_files(tmp_path)[0])) as file:
+        assert not files.is_open_for_writing(file)
+    library.proc_listpids.assert_not_called()
 
 
 # Renames

@@ -9,11 +9,13 @@ import errno
 import fcntl
 import itertools
 import os
+import signal
 import struct
 import threading
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final
 
@@ -47,6 +49,10 @@ _SIGNATURES: Final = {
     "acl_copy_ext": "l ppl",
     "acl_copy_int": "p p",
     "acl_free": "i p",
+    "ffsctl": "i iLpu",
+    "proc_listpids": "i uupi",
+    "proc_pidinfo": "i iiLpi",
+    "proc_pidfdinfo": "i iiipi",
     "sysctlbyname": "i spppL",
     "gethostuuid": "i pp",
     "CFStringCreateWithCString": "p psu",
@@ -66,6 +72,8 @@ _EventCallback: Final = ctypes.CFUNCTYPE(None, *(_TYPES[letter] for letter in "p
 _STATFS_SIZE: Final = 2168
 _ACL: Final = "user.fake-acl"
 _PREFIX: Final = "user.fake."
+_PROCESSES: Final = "//proc"
+"""A spelling that `process` leaves to this library, which stands for the kernel."""
 BOOT_ID: Final = "0A1B2C3D-0000-4000-8000-00000000ABCD"
 MODIFIED, RENAMED = 0x1000, 0x800
 
@@ -105,6 +113,7 @@ class FakeLibrary:
         objects: The native objects that were created and not yet released, by address.
         mounts: The mount points besides ``/``.
         full_syncs: The number of ``F_FULLFSYNC`` commands.
+        pids: The processes that the system lists.
     """
 
     def __init__(self, machine: str = _linux.uname().machine) -> None:
@@ -113,6 +122,7 @@ class FakeLibrary:
         self.objects: dict[int, Any] = {}
         self.mounts: list[str] = []
         self.full_syncs = 0
+        self.pids = [os.getpid(), os.getppid()]
         self._addresses = itertools.count(1 << 40, 16)  # too large for a C int
         self._pointers: list[object] = []
 
@@ -129,7 +139,7 @@ class FakeLibrary:
                 return 0 if is_old_layout else getattr(self, name)(*arguments) or 0
             except OSError as error:
                 ctypes.set_errno(error.errno)
-                return None if result == "p" else -1
+                return None if result == "p" else 0 if name.startswith("proc_") else -1
 
         types = (_TYPES[letter] for letter in result + parameters)
         self._pointers.append(ctypes.CFUNCTYPE(*types, use_errno=True)(call))
@@ -227,6 +237,37 @@ class FakeLibrary:
         if header[:4] != bytes.fromhex("012cc16d"):
             raise OSError(errno.EINVAL, "")
         return self._new(ctypes.string_at(buffer, 44 + 24 * int.from_bytes(header[36:40])))
+
+    # Open files
+
+    def ffsctl(self, file: int, request: int, data: int, options: int) -> None:
+        read_and_write, set_signal, set_lease = 0xC0000000, 10, 1024
+        assert (request, options) == (read_and_write | 4 << 16 | ord("A") << 8 | 21, 0)
+        assert ctypes.string_at(data, 4) == bytes(4)
+        try:  # Linux grants a write lease only to the only descriptor
+            _linux.fcntl(file, set_signal, signal.SIGURG)
+            _linux.fcntl(file, set_lease, fcntl.F_WRLCK)
+        except BlockingIOError:
+            raise OSError(errno.EBUSY, "") from None
+        _linux.fcntl(file, set_lease, fcntl.F_UNLCK)
+
+    def proc_listpids(self, kind: int, _filter: int, buffer: int, size: int) -> int:
+        assert kind == 1
+        return _copy_out(struct.pack(f"{len(self.pids)}i", *self.pids)[:size], buffer, size)
+
+    def proc_pidinfo(self, pid: int, flavor: int, _argument: int, buffer: int, size: int) -> int:
+        assert flavor == 1
+        numbers = sorted(int(one.name) for one in Path(f"{_PROCESSES}/{pid}/fd").iterdir())
+        return _copy_out(b"".join(struct.pack("iI", n, 1) for n in numbers)[:size], buffer, size)
+
+    def proc_pidfdinfo(self, pid: int, file: int, flavor: int, buffer: int, size: int) -> int:
+        assert flavor == 1
+        link, data = f"{_PROCESSES}/{pid}/fd/{file}", bytearray(176)
+        found, access = _linux.stat(link), _linux.lstat(link).st_mode
+        flags = bool(access & 0o400) | bool(access & 0o200) << 1
+        struct.pack_into("I", data, 0, flags)
+        struct.pack_into("IHHQ", data, 24, found.st_dev, found.st_mode, 1, found.st_ino)
+        return _copy_out(bytes(data), buffer, size)
 
     # Identifiers
 

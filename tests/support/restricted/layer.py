@@ -11,7 +11,6 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, BinaryIO, Final, NamedTuple
 
-from aeorsync.device.folder.scan import ignore
 from aeorsync.system import changes, files, volumes
 from aeorsync.system.interface.changes import (
     ChangeFeed,
@@ -182,8 +181,7 @@ class _RestrictedFiles:
         return False
 
     def is_open_for_writing(self, descriptor: int) -> bool:
-        can_detect = self._system.has(Capability.WRITER_DETECTION)
-        return can_detect and self._real.is_open_for_writing(descriptor)
+        return self._system.volume.detects_writers and self._real.is_open_for_writing(descriptor)
 
     def read_at(self, descriptor: int, size: int, offset: int) -> bytes:
         programs.download_if_placeholder(descriptor)
@@ -362,5 +360,4 @@ def restricting(system: System, *trees: Path) -> Iterator[None]:
         replace(
             changes, "watch_access", choose("watch_access", lambda _: None, changes.watch_access)
         )
-        replace(ignore, "QUIET_S", 0.0)  # tests do not wait for each new ignore file
         yield

@@ -23,7 +23,6 @@ class Capability(StrEnum):
     DISTINCT_CASE = "names that differ only in case"
     DISTINCT_FORMS = "names that differ only in Unicode form"
     NANOSECONDS = "times in nanoseconds"
-    WRITER_DETECTION = "detection of writers"
     RENAMING_OPEN_DIRECTORIES = "renaming of directories with open files"
     VOLUME_SYNC = "a sync of the whole volume"
     CLOSE_EVENTS = "events for closed files"
@@ -126,23 +125,18 @@ _APFS: Final = _NTFS._replace(
     has_mandatory_locks=False,
     preserves_names=False,
     ignores_case=None,
-    detects_writers=False,
 )
 _MACOS_LACKS: Final = frozenset(
     Capability[name]
     for name in (
         "DISTINCT_CASE",
         "DISTINCT_FORMS",
-        "WRITER_DETECTION",
         "VOLUME_SYNC",
         "CLOSE_EVENTS",
         "DIRECTORY_WATCHES",
     )
 )
-_WINDOWS_LACKS: Final = frozenset(Capability) - {
-    Capability.DISTINCT_FORMS,
-    Capability.WRITER_DETECTION,
-}
+_WINDOWS_LACKS: Final = frozenset(Capability) - {Capability.DISTINCT_FORMS}
 WINDOWS: Final = System(
     "windows",
     _WINDOWS_LACKS,

@@ -41,7 +41,6 @@ from aeorsync.device.folder.model.remote import RemoteScope, Server
 from aeorsync.device.folder.model.steps import paths_of
 from aeorsync.device.folder.on_demand.state import MountBridge
 from aeorsync.device.folder.pair import AnnouncedFile, ScanScope, SyncPair
-from aeorsync.device.folder.saves.replaced_files import ReplacedFiles
 from aeorsync.device.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.device.folder.scan.scan import PRIVATE_EXCLUSION
 from aeorsync.device.folder.watch.events import IgnorePredicate
@@ -50,7 +49,6 @@ from aeorsync.device.folder.watch.watch import FolderWatcher, WatchTiming
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.backoff import backoff
-from aeorsync.runtime.concurrency.pace import Pace
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 from aeorsync.wire.sync import MAX_INLINE_BYTES, MAX_INLINE_FILES
 
@@ -87,7 +85,6 @@ SUBSCRIBED_EVENT_KINDS: Final = (
     "reset",
 )
 _RECONNECT_DELAY_S: Final = 5.0
-_REPLACED_POLL_S: Final = 1.0
 
 
 class PassTriggers:
@@ -426,16 +423,6 @@ async def listen_to_folder(
             if not paths:
                 continue
         triggers.add_local(paths if root.preserves_names else _to_ascii_ancestors(paths))
-
-
-async def listen_to_replaced_files(
-    replaced: ReplacedFiles, triggers: PassTriggers, pace: Pace
-) -> None:
-    """Request a pass whenever a program has written to a file that the sync has replaced."""
-    while replaced.is_needed:
-        await asyncio.sleep(pace.delay(_REPLACED_POLL_S))
-        if replaced and (paths := await blocking.run(replaced.find_due)):
-            triggers.add_local(paths)
 
 
 def _is_excluded(path: str, excluded: Mapping[str, str]) -> bool:
