@@ -11,7 +11,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync import Client
-from aeorsync.device.folder.conflicts import _ConflictCopyUpdater
+from aeorsync.device.folder.conflicts import _ConflictCopyUpdater, push_copy_edits
 from aeorsync.device.folder.context import PassContext
 from aeorsync.device.folder.disk.directory import Directory
 from aeorsync.device.folder.download.pull import _Pull
@@ -141,6 +141,35 @@ def test_editing_a_conflict_copy_updates_its_version_and_not_the_main_file(
     a.write(a.copies[0], "by a, better")
     sync(a, b, a)
     assert contents_with_copies(a) == contents_with_copies(b) == ["by b", "by a, better"]
+
+
+NEXT_CHANGES: dict[str, tuple[Callable[[Person], None], list[str]]] = {
+    "copy edited": (lambda who: who.write(who.copies[0], "third"), ["by b", "third"]),
+    "copy deleted": (lambda who: who.delete(*who.copies), ["by b"]),
+    "file edited": (lambda who: who.write("f.txt", "third"), ["third", "second"]),
+    "file deleted": (lambda who: who.delete("f.txt"), ["second"]),
+    "copy moved over the file": (lambda who: who.move(*who.copies, "f.txt"), ["second"]),
+}
+
+
+@pytest.mark.parametrize("change", NEXT_CHANGES)
+def test_a_change_right_after_the_upload_of_a_copy_replaces_the_uploaded_version(
+    a: Person, b: Person, change: str
+) -> None:
+    async def push_and_change(context: PassContext, *edits: Any, **options: Any) -> None:
+        await push_copy_edits(context, *edits, **options)
+        while changes:
+            context.remaining.retry_paths.update(a.names)  # as a watcher would queue them
+            changes.pop()(a)
+
+    make_change, expected = NEXT_CHANGES[change]
+    changes = [make_change]
+    create_conflict(a, b)
+    a.write(a.copies[0], "second")
+    with patch.object(execute, "push_copy_edits", push_and_change):
+        a.sync()
+    sync(a, b, a)
+    assert contents_with_copies(a) == contents_with_copies(b) == expected
 
 
 def test_editing_the_main_file_keeps_the_conflicting_version(a: Person, b: Person) -> None:

@@ -34,6 +34,7 @@ from aeorsync.device.folder.disk.file_content import read_files, read_hash_or_ta
 from aeorsync.device.folder.disk.root import ParentGoneError
 from aeorsync.device.folder.download.large_files import download_and_install
 from aeorsync.device.folder.download.local_writer import LocalWriter
+from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.local_checks.conflict_copies import has_same_kind_and_size, needs_copy
 from aeorsync.device.folder.model import local
 from aeorsync.device.folder.model.events import Conflicted, ProblemReason, Settled, Uploaded
@@ -60,7 +61,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import blocking
 from aeorsync.system import files
-from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitLink, CommitRequest
+from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitLink, CommitRequest, CommittedPath
 from aeorsync.wire.sync import VOIDED_ETAG, ClientVersion
 
 _REJECTION_ERRORS: Final = (
@@ -432,13 +433,31 @@ async def _push_copy_edit(context: PassContext, edit: ConflictCopyEdit) -> None:
         versions.append(_resubmit_file(path, winner, has_modes=context.root.has_modes))
     elif winner is not None and winner.kind is Kind.SYMLINK:
         links.append(CommitLink(path=path, target=winner.content.decode(), base=winner.base))
-    await context.server.commit(CommitRequest(files=versions, links=links))
+    reply = await context.server.commit(CommitRequest(files=versions, links=links))
     context.stats.uploaded += 1
     context.remaining.has_remote_changes = True
     context.report(Uploaded(edit.path, fingerprint.size, is_new=False))
-    # The server reports the new version's id next; until then the copy is known by its content.
-    copy = ConflictCopy(edit.path, "", edit.copy.etag, found.content.hash, fingerprint)
-    await blocking.run(context.ledger.add_copy, found.path, copy)
+    edited, *resubmitted = *reply.files, *reply.links
+    copy = ConflictCopy(
+        edit.path, edited.version, edited.etag or "", found.content.hash, fingerprint
+    )
+    await blocking.run(_record_copy_edit, context.ledger, found.path, copy, resubmitted)
+
+
+def _record_copy_edit(
+    ledger: Ledger, path: str, copy: ConflictCopy, resubmitted: Sequence[CommittedPath]
+) -> None:
+    """Record both new versions: either file may change again before the server reports them."""
+    if ledger.pending_at(path):
+        # An ordinary file waits for this name, as after "keep both". Without a version, the copy
+        # is obsolete when this pass updates the conflict, and returns under a new name.
+        ledger.add_copy(path, replace(copy, version=""))
+        return
+    with ledger.transaction():
+        ledger.add_copy(path, copy)
+        if resubmitted and (winner := ledger.synced_state(copy.path)):
+            base, version = resubmitted[0].etag or "", resubmitted[0].version
+            ledger.record_synced([(copy.path, replace(winner, base=base, version=version))])
 
 
 async def _with_chunk_list(context: PassContext, path: str, synced: SyncedState) -> SyncedState:
