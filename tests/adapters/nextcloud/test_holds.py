@@ -3,6 +3,7 @@
 import pytest
 
 from aeorsync.node.adapters.nextcloud import upload_records
+from aeorsync.node.storage.access import accounts
 from aeorsync.node.storage.store.startup_checks import mark_possible_rollback
 from tests.support.api.apps import DESKTOP, FILES, UPLOADS, App, approve_app
 from tests.support.api.people import sign_in
@@ -148,3 +149,30 @@ def test_a_new_login_protects_only_a_share_that_has_returned(call, ada, has_retu
     desktop = App(call, approve_app(ada), DESKTOP)
     desktop.list()
     assert delete_plan(desktop) == (403 if has_returned else 204)
+
+
+def test_a_share_is_protected_that_ended_and_returned_while_the_app_used_another_node(
+    call, desktop
+):
+    desktop.list()
+    share_trip(call)
+    unshare_trip(call)
+    share_trip(call)
+    desktop.list()
+    assert delete_plan(desktop) == 403
+
+
+def test_a_new_login_protects_a_share_whose_end_only_the_old_login_remembers(
+    call, ada, desktop, monkeypatch
+):
+    share_trip(call)
+    desktop.list()
+    unshare_trip(call)
+    desktop.list()
+    monkeypatch.setattr(accounts, "KEY_RETENTION_MS", 0)
+    call.here.wait(1000)
+    assert call.json("POST", "/system/tasks/cleanup")["keys_cleaned"]
+    share_trip(call)
+    again = App(call, approve_app(ada), DESKTOP)
+    again.list()
+    assert delete_plan(again) == 403

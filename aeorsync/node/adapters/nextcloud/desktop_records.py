@@ -155,27 +155,28 @@ class DesktopRecord:
         """Resume the shares that may have returned without having been held.
 
         A share can end and return between two runs, and a restored node forgets that it ended. In
-        both cases a name in `AppState.shares` is gone, and any new share may have returned. Before
-        the first run of a key on this node, only the records of the ended shares can tell.
+        both cases a name in `AppState.shares` is gone, and any new share may have returned. If the
+        client had the share through another node or key, only other records can tell.
         """
         shares = self._current_shares()
-        if shares and not self.state.folders:
+        new = {shares[name] for name in shares.keys() - self.state.shares}
+        if new and not self.state.shares.difference(shares):
             ended = self._find_ended_shares()
-            self._resume(
-                {path for path in shares.values() if any(are_nested(path, old) for old in ended)}
-            )
-        if self.state.shares.difference(shares):
-            self._resume({shares[new] for new in shares.keys() - self.state.shares})
+            new = {path for path in new if any(are_nested(path, old) for old in ended)}
+        self._resume(new)
         self.update(shares=frozenset(shares))
 
     def _find_ended_shares(self) -> set[TreePath]:
-        """Return the paths of the user's revoked and expired shares that are still on record."""
-        return {
-            devices.folder_of(self._accounts.bindings.current(key))
-            for key in self._accounts.all()
-            if key.is_share and key.user_id == self._caller.user
-            if not key.is_usable(self._now_ms)
-        }
+        """Return the user's revoked and expired shares, and what their apps hold or resume."""
+        ended = set[TreePath]()
+        for key in self._accounts.all():
+            if key.user_id != self._caller.user:
+                continue
+            if key.is_share and not key.is_usable(self._now_ms):
+                ended.add(devices.folder_of(self._accounts.bindings.current(key)))
+            elif state := APP_STATES.at(key.key_id.hex).read(self._store):
+                ended.update(state.held, state.resumed)
+        return ended
 
     def _current_shares(self) -> dict[bytes, TreePath]:
         """Return the paths of the key's shares, by their names in `AppState.shares`."""
