@@ -20,6 +20,7 @@ If the server sends a retry delay, the client waits that long, up to `RETRY_TIME
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Final, Self
 from urllib.parse import quote, urlencode
@@ -27,11 +28,13 @@ from urllib.parse import quote, urlencode
 import msgspec
 from msgspec.structs import replace
 
+from aeorsync.client.readings import current_reading
 from aeorsync.core.replication.consistency import parse_level
 from aeorsync.errors import (
     DECODE_ERRORS,
     AeorError,
     BadRequestError,
+    BusyError,
     RateLimitedError,
     ResponseTimeoutError,
     StaleError,
@@ -51,7 +54,7 @@ from aeorsync.remote.messages import (
 )
 from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency.backoff import backoff
-from aeorsync.wire.headers import CONSISTENCY_HEADER, READ_CONSISTENCY_HEADER
+from aeorsync.wire.headers import CONSISTENCY_HEADER, READ_CONSISTENCY_HEADER, READING_HEADER
 from aeorsync.wire.limits import MIB
 
 LONG_TIMEOUT_S: Final = 600.0
@@ -241,6 +244,25 @@ class BaseCalls:
     ) -> T:
         """Make a call and decode its response as the given type."""
         return self._response_as(await self._request_bytes(call, consistency), response_type)
+
+    async def _request_after_reading[T](
+        self, call: Call, response_type: type[T], consistency: Consistency | None = None
+    ) -> T:
+        """Make a call for which the node first reads content, however long that takes."""
+        reading, progress = current_reading(), None
+        call = replace(call, headers={**(call.headers or {}), READING_HEADER: reading.id})
+        with ExitStack() as stack:
+            while True:
+                try:
+                    return await self._request_json(call, response_type, consistency)
+                except BusyError as error:
+                    match error.details:
+                        case {"read_bytes": int(done), "total_bytes": int(total)}:
+                            progress = progress or stack.enter_context(reading.display())
+                            progress(done, total)
+                        case _:
+                            raise
+                await asyncio.sleep(FIRST_PAUSE_S)
 
     async def _request_all_items[T](
         self, call: Call, page_type: type[ItemsPage[T]], consistency: Consistency | None

@@ -298,7 +298,9 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True):
         changes: The paths changed by a point-in-time restore. Together with ``unknown``, at most
             1000 (or ``limit``) are listed.
         unknown: Paths that changed after the requested time but are left unchanged, because no
-            earlier version is retained or no reachable node has its content.
+            earlier version is retained or no reachable node has its content. After the restore of
+            a snapshot in a private folder, the conflicts of which the node is too old to provide
+            more than the visible version.
         stays: Total number of such paths, including any that ``unknown`` does not list.
         next: Cursor for the remaining paths, or None if there are none. Pass it as ``after`` to a
             dry run.

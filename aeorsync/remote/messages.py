@@ -174,6 +174,8 @@ def error_from_response(
             error.details[name] = detail
     if decoded.tries_left is not None:
         error.details["tries_left"] = decoded.tries_left
+    if decoded.total_bytes is not None:
+        error.details |= {"read_bytes": decoded.read_bytes, "total_bytes": decoded.total_bytes}
     if isinstance(error, UnconfirmedError):
         error.details["acknowledged_by"] = decoded.acknowledged_by
         error.details["missing_nodes"] = decoded.missing_nodes
@@ -209,6 +211,8 @@ class _ErrorBody(msgspec.Struct, frozen=True):
     terms_url: str = ""  # of a certificate authority
     revoked_until: int = 0  # caller's keys created until then are revoked; seconds
     tries_left: int | None = None  # remaining attempts for a code; 0 if expired
+    read_bytes: int = 0  # see `wire.headers.READING_HEADER`
+    total_bytes: int | None = None
     acknowledged_by: tuple[int, ...] = ()  # IDs of the nodes that stored a change
     missing_nodes: tuple[int, ...] = ()  # IDs of the nodes that did not acknowledge it
 

@@ -136,6 +136,20 @@ def test_a_damaged_private_version_is_not_restored(node: NodeProcess, tmp_path: 
         assert private.read("/diary/day") == b"good"
 
 
+def test_a_damaged_private_side_is_not_picked(node: NodeProcess, tmp_path: Path) -> None:
+    diary = PrivateFolderSetup(node, "/diary", tmp_path)
+    with Client(node.url, node.key) as client:
+        private = PrivateFolder(client, "/diary", diary.key.secret)
+        base = private.put("/diary/day", b"base").etag
+        private.put("/diary/day", seeded_bytes(LARGE), base=base)
+        piece = node.request("GET", f"/blobs/{diary.chunks('day')[-2].hex()}").content
+        private.put("/diary/day", b"good", base=base)
+        rot(node.data, piece)
+        with pytest.raises(AeorError, match="/diary/day"):
+            private.resolve("/diary/day", "loser")
+        assert private.read("/diary/day") == b"good"
+
+
 def test_the_losing_side_of_a_conflict_is_sent_from_its_copy(
     node: NodeProcess, ada: Person, tmp_path: Path
 ) -> None:
@@ -150,6 +164,31 @@ def test_the_losing_side_of_a_conflict_is_sent_from_its_copy(
     assert unreadable_files(node) == ["/docs/plan"]
     ada.sync()
     assert unreadable_files(node) == []
+
+
+@pytest.mark.parametrize("is_private", [False, True])
+def test_deleting_a_conflict_copy_waits_until_the_remaining_side_is_repaired(
+    node: NodeProcess, tmp_path: Path, *, is_private: bool
+) -> None:
+    diary = PrivateFolderSetup(node, "/diary", tmp_path) if is_private else None
+    ada, bo = (
+        diary.add_device() if diary else Person(tmp_path / name, node, "/docs", NO_DELETE_LIMIT)
+        for name in ("ada", "bo")
+    )
+    for person in (ada, bo):
+        (person.path / "plan").write_bytes(seeded_bytes(100_000))
+    for person in (ada, bo, ada, bo):
+        person.sync()
+    kept = (ada.path / "plan").read_bytes()
+    stored = node.request("GET", f"/blobs/{diary.chunks('plan')[-1].hex()}") if diary else None
+    rot(node.data, stored.content if stored else kept, 1000)
+    (copy,) = ada.path.glob("plan (conflict*")
+    copy.unlink()
+    for person in (ada, ada, bo):
+        person.sync()
+    assert unreadable_files(node) == []
+    assert node.get("/sync/conflicts")["items"] == []
+    assert [one.read_bytes() for one in bo.path.glob("plan*")] == [kept]
 
 
 def test_a_folder_that_cannot_send_the_last_good_copy_is_not_in_sync(

@@ -4,7 +4,8 @@ This module has the arguments and the help. `restore_to_time`, `restore_version`
 and `undelete` do the work. They are loaded on demand: they load HTTP and the folder client.
 """
 
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from typing import Annotated, Final, Literal
 
@@ -12,8 +13,11 @@ from aeorsync.cli.commands import Commands, UsageError, flag, option
 from aeorsync.cli.file_client import AtOption, SnapshotOption, VersionOption, parse_at_option
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.output.confirm import YesOption
+from aeorsync.cli.output.text import make_console
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.server_options import RequestOptions
+from aeorsync.client.readings import ReadProgress, reading_once
+from aeorsync.core.plurals import format_size
 
 RESTORE_EPILOG: Final = """\
 Examples:
@@ -70,7 +74,7 @@ def restore(
     if version is None:
         # For a deleted private folder, a node would otherwise restore only the marker file.
         where = replace(where, is_folder=True)
-    with ExitStack() as stack:
+    with reading_once(_show_reading), ExitStack() as stack:
         if where.local is not None:
             from aeorsync.cli.mount.following import in_step_with_mount  # noqa: PLC0415
 
@@ -92,3 +96,12 @@ def restore(
             from aeorsync.cli.files.undelete import preview_undelete, undelete  # noqa: PLC0415
 
             (preview_undelete if dry_run else undelete)(where, as_json=caller.as_json)
+
+
+@contextmanager
+def _show_reading() -> Iterator[ReadProgress]:
+    label = "Checking the old content"
+    with make_console(err=True).status(label) as status:
+        yield lambda done, total: status.update(
+            f"{label}: {format_size(done)} of {format_size(total)}"
+        )

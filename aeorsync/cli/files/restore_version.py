@@ -20,6 +20,10 @@ from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime.clock import SystemClock, format_exact_time
 
 _MAX_VERSIONS: Final = 100_000
+_ONE_SIDE_REASON: Final = (
+    "the snapshot has a conflict there, and the server provides only its visible version. Upgrade "
+    "the server, then run this command again"
+)
 
 
 def restore_version(
@@ -53,7 +57,9 @@ def restore_version(
     with target.locked():
         target.upload_local_changes(unversioned)
         done, existed = run_on_paths([where], restore, PrivateCheck.MARKER)
-        failures = RestoreFailures(private=done.private)
+        failures = RestoreFailures(
+            dict.fromkeys(done.unknown, _ONE_SIDE_REASON), private=done.private
+        )
         undo = _undo_lines(where, done) if existed else []
         target.apply_to_disk(failures, undo)
     if as_json:
@@ -89,7 +95,9 @@ async def _unversioned_folders(client: BaseClient, path: str) -> list[str]:
     """
     for lead_ms in (0, MINUTE_MS, DAY_MS):
         with suppress(BadRequestError, NotFoundError):
-            preview = await client.restore(path, at=SystemClock().now_ms() - lead_ms, dry_run=True)
+            preview = await client.restore(
+                path, at=SystemClock().now_ms() - lead_ms, dry_run=True, check_content=False
+            )
             return preview.unversioned
     return [path]
 

@@ -58,7 +58,8 @@ class ConflictCalls(BaseCalls):
             consistency: Overrides the client's `Consistency` for this call.
 
         Raises:
-            PreconditionError: The conflict no longer matches ``if_match``. Nothing was changed.
+            PreconditionError: The conflict no longer matches ``if_match``, or the content of the
+                version is damaged. Nothing was changed.
             NotFoundError: The conflict or the version does not exist.
         """
         return await self._post_resolution(path, {"pick": pick}, if_match, consistency)
@@ -169,7 +170,7 @@ class ConflictCalls(BaseCalls):
     ) -> ResolveResult:
         headers = None if if_match is None else {"If-Match": if_match}
         call = Call("POST", _conflict_url(path), body=body, headers=headers)
-        return await self._request_json(call, ResolveResult, consistency)
+        return await self._request_after_reading(call, ResolveResult, consistency)
 
 
 def _conflict_url(path: str) -> str:

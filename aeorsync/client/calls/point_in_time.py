@@ -89,7 +89,7 @@ class PointInTimeCalls(ReadCalls):
             may_repeat=True,
             deadline_s=LONG_TIMEOUT_S,
         )
-        return await self._request_json(call, RestoreResult)
+        return await self._request_after_reading(call, RestoreResult)
 
 
 def version_from_entry(entry: Entry) -> Version:

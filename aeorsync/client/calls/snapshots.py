@@ -119,7 +119,7 @@ class VersionCalls(PointInTimeCalls):
         else:
             where = url_path(where, path)
         call = Call("POST", where, body=body, may_repeat=True, deadline_s=LONG_TIMEOUT_S)
-        return await self._request_json(call, RestoreResult, consistency)
+        return await self._request_after_reading(call, RestoreResult, consistency)
 
     async def snapshots(self, *, consistency: Consistency | None = None) -> list[Snapshot]:
         """Return the snapshots, oldest first.

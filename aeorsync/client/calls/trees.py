@@ -462,7 +462,7 @@ class TreeCalls(BaseCalls):
         if recursive:
             body["recursive"] = True
         call = Call("POST", "/files/restore", body=body, deadline_s=LONG_TIMEOUT_S)
-        return await self._request_json(call, UndeleteResult, consistency)
+        return await self._request_after_reading(call, UndeleteResult, consistency)
 
 
 async def _as_one_sorted_page(pages: _Pages, sort: Sort, *, descending: bool = False) -> _Pages:

@@ -58,6 +58,7 @@ from aeorsync.errors import (
     FolderMismatchError,
     NotFoundError,
     UnavailableError,
+    UnexpectedResponseError,
 )
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.clock import format_exact_time
@@ -270,6 +271,9 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         if version is not None and current is not None and current.is_folder != top.is_folder:
             raise ConflictError(f"{full_path} is now a {current.kind}; nothing was changed")
         losers = {} if snapshot is None else await self._losers_in_snapshot(then, snapshot)
+        unknown = sorted(
+            one for one, old in then.items() if snapshot and old.conflict and one not in losers
+        )
         conflicts = await self._server.look_up(
             inner for inner, entry in now.items() if snapshot is not None and entry.conflict
         )
@@ -279,7 +283,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
                 one: (old, state)
                 for one, old in then.items()
                 if not _is_same_version(old, now.get(one))
-                or not _has_losers(conflicts.get(one), losers.get(one, ()))
+                or not (one in unknown or _has_losers(conflicts.get(one), losers.get(one, ())))
             },
         }
         before = await self._apply_restore(wanted, now, consistency, losers)
@@ -288,19 +292,29 @@ class PrivateHistoryCalls(PrivateWriteCalls):
             kept = await self._decrypt_retained(
                 full_path, [RetainedVersion(version=current.version or "", end="replaced")]
             )
-        return RestoreResult(changed=len(wanted), path=full_path, kept=kept, before=before)
+        return RestoreResult(
+            changed=len(wanted),
+            path=full_path,
+            kept=kept,
+            before=before,
+            unknown=unknown,
+            stays=len(unknown),
+        )
 
     async def _losers_in_snapshot(
         self, entries: Mapping[str, Entry], snapshot: str
     ) -> dict[str, list[_PastVersion]]:
-        """Return the losing versions of those entries of a snapshot that are in conflict there."""
+        """Return the losing versions of those entries of a snapshot that are in conflict there.
 
-        async def read(entry: Entry) -> list[_PastVersion]:
+        A path is left out if the node cannot list its versions.
+        """
+
+        async def read(entry: Entry) -> list[_PastVersion] | None:
             url = url_path("/sync/conflicts", self._server.encrypt_path(entry.path))
             try:
                 reply = await self._node.call("GET", url, query={"snapshot": snapshot})
             except BadRequestError:  # a node of 0.6.0 does not list them
-                return []
+                return None
             _, *sides = convert(reply, Conflict).versions
             others = [side.id for side in sides if not side.deleted]
             losers: list[_PastVersion] = []
@@ -312,7 +326,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
 
         in_conflict = {path: one for path, one in entries.items() if one.conflict}
         found = await map_concurrently(read, in_conflict.values())
-        return dict(zip(in_conflict, found, strict=True))
+        return without_none(dict(zip(in_conflict, found, strict=True)))
 
     async def _subtree(self, top: Entry, state: VersionSelector) -> dict[str, Entry]:
         """Return an entry and all its descendants."""
@@ -550,14 +564,15 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         if entry.target is not None:
             return CommitLink(path=path, target=entry.target, base=base, mtime_ns=entry.mtime_ns)
         pieces = await self.store.verified_pieces(sealed)
-        missing_ids = await self._server.find_unreadable(pieces.ids)
-        missing_ids.update(await self._server.check(pieces.ids))
+        missing_ids = await self._server.check(pieces.ids)
+        if not pieces.is_just_read:
+            missing_ids |= await self._server.find_unreadable(pieces.ids)
         for at in range(0, len(pieces.ids), PIECES_PER_FETCH):
             if not missing_ids.isdisjoint(some := pieces.ids[at : at + PIECES_PER_FETCH]):
                 try:
                     fetched = await pieces.fetch(range(at, at + len(some)))
-                except CorruptError as error:
-                    text = f"the content to restore {path} is damaged; nothing was changed"
+                except (CorruptError, UnexpectedResponseError) as error:
+                    text = f"that version of {path} is unreadable; nothing was changed: {error}"
                     raise CorruptError(text) from error
                 await self._server.send_chunks(list(map(as_chunk, fetched)))
         return CommitFile(

@@ -41,6 +41,7 @@ class EncryptedPieces(NamedTuple):
     fetch: Callable[[range], Awaitable[Sequence[bytes]]]
     # The known file offsets by piece index. All downloads of a version share and extend them.
     starts: dict[int, int] | None = None
+    is_just_read: bool = False  # whether all pieces were downloaded to find the IDs
 
 
 class PieceSplitter:

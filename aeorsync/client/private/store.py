@@ -254,7 +254,7 @@ class EncryptedStore:
         async with self._verifying.setdefault(key, asyncio.Lock()):
             if (found := self._verified.get(key)) is None:
                 found = _with_offsets(await self._find_large_pieces(sealed), sealed)
-                self._verified.put(key, found, len(found.ids))
+                self._verified.put(key, found._replace(is_just_read=False), len(found.ids))
         return found
 
     async def _find_large_pieces(self, sealed: StoredVersion) -> EncryptedPieces:
@@ -306,7 +306,7 @@ class EncryptedStore:
             raise forged_error(path, error.message) from error
         if seals.pieces_hash(found.ids) != sealed.pieces_hash:
             raise forged_error(path, "its pieces are not those that were written")
-        return found
+        return found._replace(is_just_read=True)
 
     def pieces_from_feed(self, path: str, version: Loser) -> EncryptedPieces:
         """Return the pieces of a version from the change feed."""

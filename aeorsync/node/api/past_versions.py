@@ -1,24 +1,40 @@
-"""Describes past and discarded versions, and reads or fetches their data for a restore."""
+"""Describes past and discarded versions, and reads a version's data before it becomes current."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
+from typing import Final
 
 from aeorsync.core.auth.access import Access
 from aeorsync.core.merge import discarded_versions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.plurals import join_first
-from aeorsync.core.versions import Content, Version, kind_name
-from aeorsync.errors import CorruptError, UnavailableError
+from aeorsync.core.versions import Content, Entry, Version, kind_name
+from aeorsync.errors import (
+    CorruptError,
+    NotFoundError,
+    PreconditionError,
+    StaleError,
+    UnavailableError,
+)
 from aeorsync.node.api.bodies.streaming import with_recovery
 from aeorsync.node.api.state.node import Node
+from aeorsync.node.api.state.readings import Reading, Readings
+from aeorsync.node.api.web.endpoint import Call, text_header
+from aeorsync.node.storage.changes.resolve import pick_version
 from aeorsync.node.storage.commit import replaced_versions
 from aeorsync.node.storage.commit.draft import Draft
+from aeorsync.node.storage.commit.path_state import live_versions
 from aeorsync.node.storage.commit.resolved_conflicts import PastVersion, discarded_version_key
 from aeorsync.node.storage.content.files import LostChunkError
 from aeorsync.runtime import blocking, command_lines
 from aeorsync.wire.conflicts import RetainedVersion
+from aeorsync.wire.headers import READING_HEADER
 
+READING: Final = text_header(
+    READING_HEADER,
+    "Any id. The node then answers BUSY while it reads content; repeat the request.",
+)
 _BATCH_SIZE = 200
 _MAX_NAMED_FILES = 5
 
@@ -77,28 +93,91 @@ def describe_past_version(path: TreePath, found: PastVersion) -> RetainedVersion
 
 
 async def require_contents(
-    node: Node, find: Callable[[], Iterable[tuple[TreePath, Content]]]
+    call: Call, find: Callable[[], Iterable[tuple[TreePath, Content]]]
 ) -> None:
     """Read the files that ``find`` returns, and fail with the paths of the unreadable ones."""
+    await resume_reading(call)
     files = await blocking.run(lambda: list(find()))
-    if unreadable := await find_unreadable_contents(node, [content for _, content in files]):
+    if unreadable := await find_unreadable_contents(call, [content for _, content in files]):
         raise content_unavailable_error({path for path, one in files if one in unreadable})
 
 
-async def find_unreadable_contents(node: Node, contents: Iterable[Content]) -> set[Content]:
+async def require_kept_side(
+    call: Call, path: TreePath, pick: str, instead_of: str | None = None
+) -> Callable[[Draft], None]:
+    """Read the side of a conflict that is to replace another one, by default all others.
+
+    Returns a check for the writer thread, which fails if that has become another content.
+    """
+    repository = call.node.repository
+
+    def content_to_read(entry: Entry | None) -> Content | None:
+        visible = live_versions(entry)
+        if not (entry and visible and repository.apply_conflict_policy(path, visible).losers):
+            return None
+        try:
+            kept = pick_version(path, entry, pick)
+            others = [pick_version(path, entry, instead_of)] if instead_of else visible.sides
+        except NotFoundError:
+            return None  # the decision reports that
+        replaces_content = any(not one.deleted and one.content != kept.content for one in others)
+        return kept.content if kept.is_live_file and replaces_content else None
+
+    def find() -> Content | None:
+        with repository.view() as view:
+            return content_to_read(view.entry_at(path))
+
+    content = await blocking.run(find)
+    if content is not None and await find_unreadable_contents(call, [content]):
+        # Synced folders report this status for the one path. After a 409, they would delete the
+        # other side, and a 503 would end their pass.
+        raise PreconditionError(
+            f"the version of {path} that would remain is damaged, or only on a node that is "
+            "offline; nothing was changed. Sync a device or node that has it, or keep another "
+            "version"
+        )
+
+    def check(draft: Draft) -> None:
+        if content_to_read(draft.entry_at(path)) not in {None, content}:
+            raise StaleError(f"the conflict at {path} has changed; nothing was changed")
+
+    return check
+
+
+async def resume_reading(call: Call) -> Reading:
+    """Return what the request's operation has read. Raise `BusyError` while that continues."""
+    name = call.request.headers.get(READING_HEADER)
+    reading = call.node.feature_state(Readings).open(call.caller.owner, name)
+    await reading.wait()
+    return reading
+
+
+async def find_unreadable_contents(call: Call, contents: Iterable[Content]) -> set[Content]:
     """Read contents, and return those that neither this node nor a reachable peer has intact.
 
     Every restore does this first, because the index does not know what a disk has damaged.
     """
     distinct = list(dict.fromkeys(contents))
-    unreadable = set(await fetch_missing_contents(node, lambda: distinct))
-    for content in distinct:
+    if not distinct:
+        return set()
+    node, reading = call.node, await resume_reading(call)
+    read_earlier = [one for one in distinct if reading.is_intact.get(one)]
+    if unread := [one for one in distinct if one not in reading.is_intact]:
+        await reading.run(_read_contents(node, reading, unread), sum(one.size for one in unread))
+    lost_since = await fetch_missing_contents(node, lambda: read_earlier)
+    return {one for one in distinct if not reading.is_intact[one]}.union(lost_since)
+
+
+async def _read_contents(node: Node, reading: Reading, contents: Sequence[Content]) -> None:
+    unreadable = set(await fetch_missing_contents(node, lambda: contents))
+    for content in contents:
         if content not in unreadable:
             try:
                 await with_recovery(node, node.repository.check_content, content)
             except CorruptError:
                 unreadable.add(content)
-    return unreadable
+        reading.is_intact[content] = content not in unreadable
+        reading.read_bytes += content.size
 
 
 async def fetch_missing_contents(

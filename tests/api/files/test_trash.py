@@ -8,8 +8,8 @@ from aeorsync.core import paths
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.private import layout
 from aeorsync.errors import CorruptError
+from aeorsync.node.api import past_versions
 from aeorsync.node.api.bodies import streaming
-from aeorsync.node.api.files import trash
 from aeorsync.node.storage.changes import operations
 from aeorsync.runtime import blocking
 from tests.api.api_requests import (
@@ -106,7 +106,7 @@ def test_restore_is_stale_if_the_path_changes_concurrently(
         )
         return found
 
-    monkeypatch.setattr(trash, "with_recovery", overtaken)
+    monkeypatch.setattr(past_versions, "with_recovery", overtaken)
     reply = call("POST", "/files/restore", json={"path": "/a"})
     assert status_and_code(reply) == (409, "STALE")
     assert call.read("/a") is None

@@ -1,11 +1,22 @@
-"""A restore reads old content first, and never replaces a good file with a damaged one."""
+"""A restore or a resolution reads content first, and never prefers a damaged version."""
 
+import re
+import threading
 from pathlib import Path
 
 import pytest
 
+from aeorsync.core.versions import Content
+from aeorsync.node.api.state import readings
 from tests.api.api_requests import advance_clock, put
+from tests.api.conflict_requests import (
+    conflict_paths,
+    create_conflict,
+    get_conflict,
+    resolve_conflict,
+)
 from tests.support.api.nodes import NodeClient, Start
+from tests.support.nodes.processes import wait_until
 from tests.support.seeded import seeded_bytes
 from tests.support.storage.rot import rot
 
@@ -82,3 +93,86 @@ def test_a_deleted_file_with_unread_damage_is_not_restorable(start: Start, tmp_p
     assert call.json("POST", "/sync/trash", json=body)["restorable"] == ["/photo"]
     rot(tmp_path / "node", photo)
     assert not call.json("POST", "/sync/trash", json=body).get("restorable")
+
+
+@pytest.mark.parametrize(
+    "route", ["pick", "resolve", "dismiss", "give_up", "bulk", "keep_both", "dav"]
+)
+def test_a_damaged_side_does_not_replace_a_good_one(
+    start: Start, tmp_path: Path, route: str
+) -> None:
+    call, photo = start(tmp_path / "node"), seeded_bytes(300_000)
+    picks_loser = route in {"pick", "resolve", "bulk", "keep_both"}
+    create_conflict(call, texts=(photo, GOOD) if picks_loser else (GOOD, photo))
+    before = get_conflict(call)
+    rot(tmp_path / "node", photo, 200_000)
+    if route == "dav":
+        listing = call("PROPFIND", "/dav/", headers={"Depth": "1"}).text
+        (copy,) = re.findall(r"href>([^<]*conflict[^<]*)<", listing)
+        response = call("DELETE", copy)
+    else:
+        url, body = {
+            "pick": ("/sync/conflicts/a", {"pick": "loser"}),
+            "resolve": ("/sync/resolve/a", {"pick": "loser"}),
+            "dismiss": ("/sync/dismiss/a", None),
+            "give_up": ("/sync/conflicts/a", {"give_up": before["versions"][1]["id"]}),
+            "bulk": ("/sync/conflicts", {"pick": "loser", "paths": ["/a"]}),
+            "keep_both": ("/sync/conflicts/a", {"pick": "loser", "keep_both": ""}),
+        }[route]
+        response = call("POST", url, json=body)
+    assert response.status_code == (200 if route == "bulk" else 412)
+    assert "damaged" in response.text
+    assert get_conflict(call) == before
+
+    resolve_conflict(call, pick="winner" if picks_loser else "loser").raise_for_status()
+    assert call.read("/a") == GOOD
+
+
+def test_both_sides_can_be_kept_although_the_visible_one_is_damaged(
+    start: Start, tmp_path: Path
+) -> None:
+    call, photo = start(tmp_path / "node"), seeded_bytes(300_000)
+    create_conflict(call, texts=(GOOD, photo))
+    rot(tmp_path / "node", photo)
+    resolve_conflict(call, keep_both="b").raise_for_status()
+    assert call.read("/b") == GOOD
+
+
+def test_a_resolution_is_not_undone_if_a_side_is_damaged(start: Start, tmp_path: Path) -> None:
+    call, photo = start(tmp_path / "node"), seeded_bytes(300_000)
+    create_conflict(call, texts=(GOOD, photo))
+    version = resolve_conflict(call, pick="loser").json()["version"]
+    rot(tmp_path / "node", photo, 200_000)
+    assert resolve_conflict(call, undo=version).status_code == 503
+    assert (call.read("/a"), conflict_paths(call)) == (GOOD, [])
+
+
+def test_a_slow_read_reports_progress_and_serves_the_preview_and_the_restore(
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    put(call, "/d/a", b"one")
+    put(call, "/d/b", b"three")
+    then = advance_clock(call, 10)
+    advance_clock(call, 10)
+    for path in ("/d/a", "/d/b"):
+        put(call, path, GOOD)
+    sizes, may_finish, check = [], threading.Event(), call.repository.check_content
+
+    def slow_check(content: Content) -> None:
+        sizes.append(content.size)
+        if len(sizes) == 2:
+            may_finish.wait(60)
+        check(content)
+
+    def restore(**options: bool) -> dict[str, object]:
+        body, headers = {"at": then, **options}, {"X-AeorSync-Reading": "one"}
+        return call("POST", "/versions/restore/d", json=body, headers=headers).json()
+
+    monkeypatch.setattr(call.repository, "check_content", slow_check)
+    monkeypatch.setattr(readings, "_WAIT_S", 0.01)
+    wait_until(lambda: restore(dry_run=True, check_content=True).get("read_bytes") == 3)
+    busy = restore()
+    assert (busy["code"], busy["total_bytes"], call.read("/d/a")) == ("BUSY", 8, GOOD)
+    may_finish.set()
+    wait_until(lambda: restore().get("changed") == 2)
+    assert (sizes, call.read("/d/b")) == ([3, 5], b"three")

@@ -2,12 +2,14 @@
 
 import json
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from aeorsync import Client
+from aeorsync.cli.files import restore
 from aeorsync.client.base import BaseClient
 from aeorsync.config.settings import Exit
 from tests.support.commands.in_process import Call
@@ -179,3 +181,33 @@ def test_a_key_with_a_denial_is_told_that_temporary_files_are_not_restored(
     assert "temporary files" in shown
     assert "secret" not in shown
     assert [one.name for one in limited.list(top)] == ["a.txt"]
+
+
+def test_a_restore_reads_once_and_may_take_longer_than_a_request(
+    aeorsync: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    reads = tmp_path / "reads"
+    slow_disk = f"""
+import time
+from aeorsync.node.api.state import readings
+from aeorsync.node.storage.content.files import FileReader
+def check_content(reader, content, check=FileReader.check_content):
+    with open({str(reads)!r}, "a") as file:
+        print(content.size, file=file)
+    time.sleep(0.3)
+    check(reader, content)
+FileReader.check_content, readings._WAIT_S = check_content, 0.01
+"""
+    progress: list[int] = []
+    monkeypatch.setattr(
+        restore, "_show_reading", lambda: nullcontext(lambda _, total: progress.append(total))
+    )
+    with NodeProcess(tmp_path / "node", **patched(slow_disk)) as node:
+        monkeypatch.setenv("AEORSYNC_URL", node.url)
+        monkeypatch.setenv("AEORSYNC_KEY", node.key or "")
+        node.put("/docs/a", b"old")
+        then = checkpoint_time()
+        node.put("/docs/a", b"newer")
+        aeorsync("restore", "/docs", "--at", then)
+        assert node.request("GET", "/files/docs/a").content == b"old"
+    assert (reads.read_text().split(), set(progress)) == (["3"], {3})

@@ -24,6 +24,7 @@ from aeorsync import (
     RestoreResult,
     TooLargeError,
 )
+from aeorsync.client.call import BaseCalls
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.private import reads, writes
 from tests.support.library.clients import client_of
@@ -294,6 +295,30 @@ def test_a_restore_brings_back_all_sides_of_a_conflict(client, diary, folder, th
     assert done.changed == (0 if then == "left alone" else 1)
     sides = [diary.read(plan, version=side.id) for side in diary.conflict(plan).versions]
     assert sides == [b"three", b"two", b"one"]
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_a_restore_is_incomplete_if_the_node_cannot_list_the_sides_in_a_snapshot(
+    client, diary, folder, monkeypatch, is_deleted
+):
+    plan, call = f"{folder}/plan", BaseCalls.call
+    base = diary.put(plan, b"base").etag
+    for text in (b"one", b"two"):
+        diary.put(plan, text, base=base)
+    snapshot = client.snapshot(folder[1:]).name
+    if is_deleted:
+        diary.delete(plan)
+
+    async def call_old_node(self, method, path, *body, **options):
+        if path.startswith("/sync/conflicts/") and "snapshot" in options.get("query", {}):
+            raise BadRequestError("unknown parameter")
+        return await call(self, method, path, *body, **options)
+
+    monkeypatch.setattr(BaseCalls, "call", call_old_node)
+    done = diary.restore(snapshot=snapshot)
+    assert (done.is_complete, done.unknown) == (False, [plan])
+    assert diary.read(plan) == b"two"
+    assert diary.stat(plan).conflict is not is_deleted
 
 
 def test_a_private_folder_returns_from_the_trash_with_all_sides_of_a_conflict(client, folder):

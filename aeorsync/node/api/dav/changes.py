@@ -38,7 +38,11 @@ from aeorsync.node.api.dav.clients import (
     read_depth_header,
     request_headers,
 )
-from aeorsync.node.api.dav.conflict_copies import conflict_copies_of, find_conflict_copy
+from aeorsync.node.api.dav.conflict_copies import (
+    ConflictCopy,
+    conflict_copies_of,
+    find_conflict_copy,
+)
 from aeorsync.node.api.dav.failed_uploads import IS_CLEANUP
 from aeorsync.node.api.dav.locks_and_properties import remove_locks_and_properties
 from aeorsync.node.api.dav.preconditions import (
@@ -55,6 +59,7 @@ from aeorsync.node.api.files import uploads
 from aeorsync.node.api.files.change_groups import prepare_if_large
 from aeorsync.node.api.files.changes import snapshot_before_delete
 from aeorsync.node.api.files.uploads import CHECKSUM_HEADERS, UploadRequest, WriteResult
+from aeorsync.node.api.past_versions import require_kept_side
 from aeorsync.node.api.request.etag_headers import Headers
 from aeorsync.node.api.web.endpoint import ETAG, IDEMPOTENCY_KEY, Call, Routes, text_header
 from aeorsync.node.api.web.problems import MediaTypeError, MethodError
@@ -323,10 +328,14 @@ def _check_mkcol(call: Call) -> TreePath:
 )
 async def delete(call: Call) -> Response:
     """Delete a file, a symlink, or a folder with all its contents."""
-    path, content_path, names_etag = await run_path_lookups(call, partial(_check_delete, call))
+    path, content_path, names_etag, shown = await run_path_lookups(
+        call, partial(_check_delete, call)
+    )
     if await end_unfinished_upload(call) or call.request.scope.get(IS_CLEANUP):
         await blocking.run(_reject_upload_cleanup, call, path)
     access = call.caller.access
+    if shown is not None and access.may(shown.original, Op.UPDATE):
+        await require_kept_side(call, shown.original, "winner", shown.version.id)
 
     def operation(draft: Draft) -> None:
         copy = find_conflict_copy(call.node, draft, path, access)
@@ -362,8 +371,8 @@ async def delete(call: Call) -> Response:
     return reply
 
 
-def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
-    """Return the path to delete, its content path, and whether the request names an ETag."""
+def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool, ConflictCopy | None]:
+    """Return the path, its content path, whether an ETag is named, and the conflict copy there."""
     with call.node.tree.view() as view:
         gate = WritePreconditions(call, view)
         reject_symlink_ancestor(view, parse_dav_path(call.raw_path), call.caller.access)
@@ -371,7 +380,8 @@ def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
         names_etag = _is_etag_conditional(
             request_headers(call), gate.etags, view.visible_at(gate.path)
         )
-        return gate.path, gate.content_path(), names_etag
+        copy = find_conflict_copy(call.node, view, gate.path, call.caller.access)
+        return gate.path, gate.content_path(), names_etag, copy
 
 
 def _reject_upload_cleanup(call: Call, path: TreePath) -> NoReturn:

@@ -28,14 +28,18 @@ from aeorsync.core.versions import Version
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
+    CorruptError,
     NotFoundError,
     StaleError,
-    UnavailableError,
 )
-from aeorsync.node.api.bodies.streaming import with_recovery
 from aeorsync.node.api.files import downloads
 from aeorsync.node.api.files.resolve import resolve_entry
-from aeorsync.node.api.past_versions import find_unreadable_contents
+from aeorsync.node.api.past_versions import (
+    READING,
+    find_unreadable_contents,
+    missing_chunks,
+    resume_reading,
+)
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.request.paging import AFTER, Paging
 from aeorsync.node.api.state.node import Node
@@ -160,7 +164,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     request=RestoreRequest,
     errors=(ConflictError,),
     revisions=Revisions.CURRENT,
-    parameters=(IDEMPOTENCY_KEY,),
+    parameters=(IDEMPOTENCY_KEY, READING),
 )
 async def restore(call: Call) -> Json[RestoredReply]:
     """Restore the entry that was most recently deleted at a path."""
@@ -190,10 +194,10 @@ async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Versi
     held = None
     if last is not None:
         held = last.version.content
-        if last.version.is_file:
-            with suppress(UnavailableError):
-                await call.node.member.snapshot_trees.fetch_contents([held])
-        await with_recovery(call.node, _verify_restorable, call.node, path, last.version)
+        if last.version.is_file and await find_unreadable_contents(call, [held]):
+            if await blocking.run(missing_chunks, call.node, held):
+                raise NotFoundError(f"the content of {path} is no longer on any reachable node")
+            raise CorruptError(f"the content of {path} does not match its hash")
 
     def operation(draft: Draft) -> Version:
         require_create(draft, path, call.caller.access)
@@ -295,23 +299,10 @@ def _last_deleted(call: Call, path: TreePath) -> Deletion | None:
         return Trash(Whereabouts(view, call.caller.access)).restorable_at(path)
 
 
-def _verify_restorable(node: Node, path: TreePath, last: Version) -> None:
-    """Verify that the data for a restore is stored locally.
-
-    Raises:
-        NotFoundError: Some data is no longer stored.
-        CorruptError: The data does not match its hash.
-    """
-    if node.repository.touch_file_chunks([last.content])[0]:
-        raise NotFoundError(f"the content of {path} is no longer on any reachable node")
-    if last.is_file:
-        # If the deletion came from a peer, this node has not checked the deleted file yet.
-        node.repository.check_content(last.content)
-
-
 async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
     """Restore the entry last deleted at a path, and everything that was deleted with it."""
     node, access = call.node, call.caller.access
+    await resume_reading(call)
     found, exists = await blocking.run(_find_deleted, node, path, access)
     wanted = [deletion for deletion in found if access.may(deletion.path, Op.CREATE)]
     if not wanted:
@@ -321,7 +312,7 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
     losers = await blocking.run(_find_losers, node, wanted)
     contents = {version.content for _, version, *_ in wanted if version.is_file}
     contents.update(loser.content for sides in losers.values() for loser in sides)
-    intact = contents - await find_unreadable_contents(node, contents)
+    intact = contents - await find_unreadable_contents(call, contents)
     losers = {at: [one for one in sides if one.content in intact] for at, sides in losers.items()}
     missing: list[str] = []
     restorable: list[Deletion] = []

@@ -306,7 +306,7 @@ async def restore_by_root_hash(call: Call) -> Json[HeadReply]:
         raise BadRequestError("hash must be the root hash of a snapshot")
     if root == call.node.repository.head.root.hex():
         return json_response(HeadReply("promoted", root, None, 0))
-    snapshot = await fetch_snapshot(call.node, root)
+    snapshot = await fetch_snapshot(call, root)
 
     def make_reply(restored: RestoreResult) -> Json[HeadReply]:
         private: list[str] = [*restored.private]

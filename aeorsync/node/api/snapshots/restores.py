@@ -27,6 +27,7 @@ from aeorsync.node.api.past_versions import (
     content_unavailable_error,
     find_unreadable_contents,
     require_contents,
+    resume_reading,
     retained_versions,
 )
 from aeorsync.node.api.request import etag_headers, permissions
@@ -134,7 +135,7 @@ async def restore_past_version(
     if version is None:
         return None
     if version.is_file:
-        await require_contents(call.node, lambda: [(path, version.content)])
+        await require_contents(call, lambda: [(path, version.content)])
     require = precondition_check(call)
 
     def operation(draft: Draft) -> list[RetainedVersion] | None:
@@ -206,6 +207,7 @@ async def restore_subtree_at_time(
     if not access.may_list(path):
         permissions.require(call, path, Op.READ)
 
+    await resume_reading(call)  # before the comparison, which would be repeated for nothing
     access = _access_at_time(access, path, when_ms)
     is_expired = when_ms < node.repository.now_ms() - node.accounts.tombstone_retention_ms
 
@@ -221,7 +223,7 @@ async def restore_subtree_at_time(
     around, found, private = await call.run_queued(find_differences)
     files = [was.content for one in found for was in one.versions if was.is_file]
     is_checked = check_content or not is_dry_run
-    absent = frozenset(await find_unreadable_contents(node, files) if is_checked else ())
+    absent = frozenset(await find_unreadable_contents(call, files) if is_checked else ())
     is_all_missing = bool(absent) and absent.issuperset(files)
 
     def plan() -> tuple[list[PathDifference], list[PathDifference]]:

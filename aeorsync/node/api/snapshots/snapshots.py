@@ -22,7 +22,7 @@ from aeorsync.errors import (
     NotFoundError,
     PreconditionError,
 )
-from aeorsync.node.api.past_versions import require_contents, retained_versions
+from aeorsync.node.api.past_versions import READING, require_contents, retained_versions
 from aeorsync.node.api.request import permissions, revision
 from aeorsync.node.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.node.api.request.positions import FeedPositions
@@ -208,13 +208,13 @@ async def delete_snapshot(call: Call) -> Json[DeletedSnapshotReply]:
     request=WhichRequest,
     errors=(ConflictError,),
     revisions=Revisions.CURRENT,
-    parameters=(IDEMPOTENCY_KEY,),
+    parameters=(IDEMPOTENCY_KEY, READING),
 )
 async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
     """Restore the whole tree to a snapshot."""
     request = await call.body(WhichRequest)
     snapshot = await fetch_snapshot(
-        call.node, _single_source_field(id=request.id, name=request.name)[1]
+        call, _single_source_field(id=request.id, name=request.name)[1]
     )
     return await commit_snapshot_operation(
         call,
@@ -239,7 +239,7 @@ async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
     request=SourceRequest,
     errors=(ConflictError, PreconditionError),
     revisions=Revisions.CURRENT,
-    parameters=(IDEMPOTENCY_KEY, _IF_MATCH),
+    parameters=(IDEMPOTENCY_KEY, _IF_MATCH, READING),
 )
 async def restore_path(call: Call) -> Json[RestoredPathReply] | Json[MomentReply]:
     """Restore a file, or a folder with its contents, to an earlier state."""
@@ -297,9 +297,7 @@ def _single_source_field(**fields: str | None) -> tuple[str, str]:
 async def _restore_from_tree(
     call: Call, path: TreePath, trees: tuple[bytes, bytes], **source: str
 ) -> Json[RestoredPathReply]:
-    await require_contents(
-        call.node, lambda: restore.contents_at(call.node.repository, path, trees)
-    )
+    await require_contents(call, lambda: restore.contents_at(call.node.repository, path, trees))
     size = await blocking.run(_size_in_tree, call.node, path, trees)
     restoring = partial(restore.restore_path, path=path, trees=trees)
     return await _commit_restore(call, restoring, size, **source)
@@ -311,7 +309,7 @@ async def _restore_version(call: Call, path: TreePath, version_id: str) -> Json[
         raise NotFoundError(f"{path} has no restorable version {version_id}")
     version, snapshot = found
     if version.is_file:
-        await require_contents(call.node, lambda: [(path, version.content)])
+        await require_contents(call, lambda: [(path, version.content)])
     restoring = partial(restore.restore_version, path=path, version=version)
     name = UNSET if snapshot is None else snapshot.name
     return await _commit_restore(call, restoring, version.content.size, name, version_id)
@@ -353,11 +351,11 @@ def _list_snapshot_replies(node: Node, positions: FeedPositions) -> list[Snapsho
     ]
 
 
-async def fetch_snapshot(node: Node, text: str) -> Snapshot:
+async def fetch_snapshot(call: Call, text: str) -> Snapshot:
     """Find a snapshot by id, name or root hash, and read all data that a restore needs."""
-    snapshot = await blocking.run(revision.find_snapshot, node, text)
+    snapshot = await blocking.run(revision.find_snapshot, call.node, text)
     root = snapshot.trees[0]
-    await require_contents(node, lambda: restore.contents_of_tree(node.repository, root))
+    await require_contents(call, lambda: restore.contents_of_tree(call.node.repository, root))
     return snapshot
 
 

@@ -38,7 +38,9 @@ from aeorsync.node.api.device_names import device_of
 from aeorsync.node.api.files.change_groups import result_or_error
 from aeorsync.node.api.merges import check_merge, prepare_merge
 from aeorsync.node.api.past_versions import (
+    READING,
     require_contents,
+    require_kept_side,
     retained_versions,
     with_discarded_versions,
 )
@@ -302,7 +304,7 @@ class DecisionResult(msgspec.Struct, frozen=True):
 type Decision = Callable[[Draft], DecisionResult]
 
 
-def pick_decision(
+async def pick_decision(
     call: Call, path: TreePath, pick: str | None = None, name: str | None = None
 ) -> Decision:
     """Return the decision that keeps one version, by default the winner.
@@ -311,10 +313,13 @@ def pick_decision(
     copies instead.
     """
     access = call.caller.access
+    _require_update(call, path, no_conflict_error(path))
+    replaced = None if name is None else "winner"  # with copies, only the path's content changes
+    require_same_side = await require_kept_side(call, path, pick or "winner", replaced)
 
     def pick_one(draft: Draft) -> tuple[Version, list[ConflictCopy]]:
-        _require_update(call, path, no_conflict_error(path))
         _require_manual_policy(call, draft, path)
+        require_same_side(draft)
         if name is not None:
             return keep_both(
                 draft, path, name, pick, access, device_of=partial(device_of, call.node)
@@ -328,11 +333,14 @@ def pick_decision(
     return decide
 
 
-def discard_decision(call: Call, path: TreePath, version_id: str) -> Decision:
+async def discard_decision(call: Call, path: TreePath, version_id: str) -> Decision:
     """Return the decision that discards one losing version."""
+    _require_update(call, path, no_conflict_error(path))
+    require_same_side = await require_kept_side(call, path, "winner", version_id)
 
     def decide(draft: Draft) -> DecisionResult:
         _require_manual_policy(call, draft, path)
+        require_same_side(draft)
         version, kept = with_discarded_versions(
             draft, path, lambda draft: discard_version(draft, path, version_id), call.caller.access
         )
@@ -372,7 +380,7 @@ async def undo_decision(call: Call, path: TreePath, version_id: str) -> Decision
     if known is None:
         raise unknown
     files = [side for side in known.sides if side.is_live_file]
-    await require_contents(node, lambda: [(path, file.content) for file in files])
+    await require_contents(call, lambda: [(path, file.content) for file in files])
 
     def decide(draft: Draft) -> DecisionResult:
         if not access.may(path, Op.UPDATE):
@@ -429,7 +437,7 @@ def _conflict_copies(copies: list[ConflictCopy]) -> list[SavedConflictCopy]:
     access=Audience.USER,
     request=PickRequest,
     errors=(ConflictError, PreconditionError),
-    parameters=(IDEMPOTENCY_KEY, _IF_MATCH),
+    parameters=(IDEMPOTENCY_KEY, _IF_MATCH, READING),
     revisions=Revisions.CURRENT,
 )
 async def pick_version(call: Call) -> Json[ResolvedReply]:
@@ -452,7 +460,7 @@ async def pick_version(call: Call) -> Json[ResolvedReply]:
             call, await undo_decision(call, call.path, request.undo)
         )
     if request.give_up is not None and discards:
-        decision = discard_decision(call, call.path, request.give_up)
+        decision = await discard_decision(call, call.path, request.give_up)
         return await _respond_with_decision(call, decision, given_up=request.give_up)
     return await _resolve_with_pick(call, request.pick, request.keep_both)
 
@@ -468,7 +476,7 @@ def _check_by_policy(request: PickRequest | BulkResolveRequest) -> None:
     access=Audience.USER,
     request=ResolveRequest,
     errors=(ConflictError, PreconditionError),
-    parameters=(IDEMPOTENCY_KEY, _IF_MATCH),
+    parameters=(IDEMPOTENCY_KEY, _IF_MATCH, READING),
     revisions=Revisions.CURRENT,
 )
 async def resolve_conflict(call: Call) -> Json[ResolvedReply]:
@@ -484,7 +492,7 @@ async def resolve_conflict(call: Call) -> Json[ResolvedReply]:
     "/sync/dismiss/{path:path}",
     access=Audience.USER,
     errors=(ConflictError, PreconditionError),
-    parameters=(IDEMPOTENCY_KEY, _IF_MATCH),
+    parameters=(IDEMPOTENCY_KEY, _IF_MATCH, READING),
     revisions=Revisions.CURRENT,
 )
 async def dismiss_conflict(call: Call) -> Json[DismissedReply]:
@@ -495,7 +503,7 @@ async def dismiss_conflict(call: Call) -> Json[DismissedReply]:
             dismissed=True, path=call.path, version=done.version.id, kept=done.kept
         )
 
-    return await _commit_decision(call, pick_decision(call, call.path), reply)
+    return await _commit_decision(call, await pick_decision(call, call.path), reply)
 
 
 async def _resolve_with_pick(
@@ -505,7 +513,7 @@ async def _resolve_with_pick(
         raise BadRequestError("pick must be winner, loser or the id of a version")
     echoed = pick or ("winner" if name is None else None)
     return await _respond_with_decision(
-        call, pick_decision(call, call.path, pick, name), pick=echoed
+        call, await pick_decision(call, call.path, pick, name), pick=echoed
     )
 
 
@@ -530,7 +538,6 @@ async def _commit_decision[T](
     call: Call, decision: Decision, reply: Callable[[DecisionResult], T]
 ) -> Json[T]:
     path = call.path
-    _require_update(call, path, no_conflict_error(path))
     tags = etag_headers.write_conditions(call.node, path, call.headers()).if_match
 
     def operation(draft: Draft) -> DecisionResult:
@@ -567,16 +574,9 @@ async def resolve_many(call: Call) -> Json[BulkResolveReply]:
     elif request.undo is None:
         selected, more = await _select_paths_once(call, request)
         how = (None, "") if request.pick == "both" else (request.pick, None)
-        await steps.load_results(selected)
-        submitted = [
-            (
-                path,
-                steps.commit(
-                    path, partial(_apply_decision, call, path, pick_decision(call, path, *how))
-                ),
-            )
-            for path in selected
-        ]
+        submitted = await _submit_each(
+            call, steps, selected, lambda path: pick_decision(call, path, *how)
+        )
     else:
         if any((request.pick, request.paths, request.prefix)):
             raise BadRequestError("undo already specifies the paths: omit pick, paths and prefix")

@@ -30,7 +30,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.node.api.cluster.members import require_may_sync
-from aeorsync.node.api.past_versions import find_unreadable_contents
+from aeorsync.node.api.past_versions import READING, find_unreadable_contents
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.state.node import Caller, Node
 from aeorsync.node.api.sync.moved_files import MovedFiles
@@ -68,7 +68,12 @@ class _DeletedPathVersions(NamedTuple):
 
 
 @routes.add(
-    "POST", "/sync/trash", access=Audience.SYNC, request=TrashRequest, revisions=Revisions.CURRENT
+    "POST",
+    "/sync/trash",
+    access=Audience.SYNC,
+    request=TrashRequest,
+    revisions=Revisions.CURRENT,
+    parameters=(READING,),
 )
 async def check_deleted_paths(call: Call) -> Json[TrashReply]:
     """Check which paths were deleted, and which of their versions can be restored."""
@@ -90,7 +95,7 @@ async def check_deleted_paths(call: Call) -> Json[TrashReply]:
     await _fetch_missing_contents(call.node, sealed)
     with suppress(CorruptError):  # damage that this finds is then missing content
         await find_unreadable_contents(
-            call.node, (one.content for one in wanted.values() if one.is_file)
+            call, (one.content for one in wanted.values() if one.is_file)
         )
     reply = await blocking.run(_trash_reply, repository, found, wanted, remaining)
     if restorable := {path: wanted[path] for path in reply.restorable}:

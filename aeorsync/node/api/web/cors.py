@@ -35,6 +35,7 @@ from aeorsync.wire.headers import (
     MERGED,
     READ_CONSISTENCY_HEADER,
     READ_FROM,
+    READING_HEADER,
     REMAINING_BYTES_HEADER,
     REQUEST_ID_HEADER,
     RETRY_HEADER,
@@ -79,6 +80,7 @@ _ALLOWED_HEADERS: Final = (
     MERGED,
     HEARTBEAT_HEADER,
     RETRY_HEADER,
+    READING_HEADER,
     HOME,
 )
 _EXPOSED_HEADERS: Final = (

@@ -62,8 +62,9 @@ function postResolution({ path, etag }, json) {
 async function throwResolutionError(error, path, etag) {
   locallyResolvedPaths.delete(path);
   if (!hasStatus(error, 404, 412)) throw error;
-  // A key's rules refuse with 404 too.
-  const now = hasStatus(error, 404) ? await getJson(`/sync/conflicts${encodePath(path)}`).catch(() => null) : null;
+  // A key's rules refuse with 404 too, and a damaged version with 412.
+  const now = await getJson(`/sync/conflicts${encodePath(path)}`).catch(() => null);
+  if (now?.etag === etag && hasStatus(error, 412)) throw error;
   if (now?.etag === etag) throw new Error(t`You do not have permission to do this. No changes were made.`);
   throw new Error(t`Someone else modified the file first. No changes were made.`);
 }
