@@ -6,6 +6,7 @@ of adjacent words. A save is closer to the version with which it shares more of 
     the save                                                    is made from
     --------                                                    ------------
     has most of what the edit removed, and less that it added   the earlier version
+    has more of the old order, if the edit only moved lines     the earlier version
     has every line that the edit added                          the later version
     has other words in place of a short added line              the earlier version
     has most of the edit's new words, or adds mainly its lines  the later version
@@ -198,6 +199,7 @@ class _Difference:
         line_pairs = version.line_pairs - other.line_pairs
         self.lines = version.line_counts - other.line_counts
         self.saved_lines = self.lines & (save.line_counts - other.line_counts)
+        self.are_lines_saved = self.saved_lines == self.lines and _count_words(self.lines) > 0
         self.words = set(version.words).difference(other.words)
         self.count = len(pairs) + len(line_pairs) + len(self.lines)
         self.saved_count = (
@@ -214,7 +216,9 @@ def _compare(earlier: Text, later: Text, save: Text) -> EditMatch:
     added, removed = _Difference(later, earlier, save), _Difference(earlier, later, save)
     if not added.count and not removed.count:
         return EditMatch.TIE
-    if 2 * removed.saved_share >= 1 and removed.saved_count >= added.saved_count:
+    if added.are_lines_saved and not removed.lines:
+        return EditMatch.WHOLE
+    if _undoes_edit(added, removed):
         return EditMatch.STALE
     if added.saved_lines == added.lines:
         keeps_the_rest = later.line_counts <= save.line_counts or _is_similar(later, save)
@@ -222,6 +226,14 @@ def _compare(earlier: Text, later: Text, save: Text) -> EditMatch:
     if earlier.is_approximate:
         return EditMatch.STALE
     return _compare_partial(earlier, later, save, added, removed)
+
+
+def _undoes_edit(added: _Difference, removed: _Difference) -> bool:
+    """Whether a save has what an edit removed, rather than what it added."""
+    if not added.lines and not removed.lines and removed.saved_count > added.saved_count:
+        return True  # the edit only moved lines
+    has_removed = 2 * removed.saved_share >= 1 or removed.are_lines_saved
+    return has_removed and removed.saved_count >= added.saved_count
 
 
 def _compare_partial(
@@ -257,7 +269,9 @@ def _compare_partial(
 
 
 def _is_similar(one: Text, other: Text) -> bool:
-    """Whether two texts share half of the shorter one."""
+    """Whether two texts share half of the shorter one, or differ in an only line's numbers."""
+    if len(one.lines) == 1 and _find_renumbered(one.lines[0], other.lines):
+        return True
     shorter = min(len(one.word_pairs), len(other.word_pairs))
     return 2 * len(one.word_pairs & other.word_pairs) >= max(shorter, 1)
 
@@ -280,17 +294,21 @@ def _corrects_number(added: Collection[str], own: Iterable[str], earlier: Text) 
     if len(added) != 1:
         return False
     [line] = added
-    pattern, words = _mask_numbers(line), _WORD.findall(line)
-    is_corrected = any(
-        sum(map(ne, words, _WORD.findall(one), strict=True)) == 1
-        for one in own
-        if _mask_numbers(one) == pattern
-    )
-    return is_corrected and any(pattern) and pattern not in map(_mask_numbers, earlier.line_counts)
+    words = _WORD.findall(line)
+    changes = (sum(map(ne, words, one, strict=True)) for one in _find_renumbered(line, own))
+    return 1 in changes and not _find_renumbered(line, earlier.line_counts)
 
 
-def _mask_numbers(line: str) -> list[str]:
-    return ["" if word[0].isdigit() else word for word in _WORD.findall(line)]
+def _find_renumbered(line: str, others: Iterable[str]) -> list[list[str]]:
+    """Return the words of each other line that has the words of a line, with any numbers."""
+    pattern = _mask_numbers(_WORD.findall(line))
+    if not any(pattern):
+        return []
+    return [words for words in map(_WORD.findall, others) if _mask_numbers(words) == pattern]
+
+
+def _mask_numbers(words: Iterable[str]) -> list[str]:
+    return ["" if word[0].isdigit() else word for word in words]
 
 
 def _find_words_without_numbers(lines: Iterable[str]) -> set[str]:

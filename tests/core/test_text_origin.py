@@ -83,6 +83,17 @@ STALE_SAVES = {
         "Guests: 12\n" + PLAN,
         "Guests: 10\n" + PLAN + VET,
     ),
+    "a number in the only line": ("Guests: 10\n", "Guests: 10\n" + VET, "Guests: 14\n"),
+    "moving the item that they ticked": (
+        LIST,
+        LIST.replace("[ ] buy r", "[x] buy r"),
+        "- [ ] buy rice\n" + LIST.removesuffix("- [ ] buy rice\n"),
+    ),
+    "editing the line that they moved": (
+        PLAN + VET,
+        VET + PLAN,
+        PLAN + VET.replace("Rex", "Max"),
+    ),
     "a deleted line": (PLAN + VET, PLAN, PLAN + VET + "Thursday: hike\n"),
     "a moved paragraph": (PROSE, MOVED, PROSE + VET),
     "a word in the same line": (
@@ -123,6 +134,12 @@ TURNS = {
     "deleting their line": (PLAN, PLAN + VET, PLAN),
     "deleting most of their lines": (PLAN, PLAN + "milk\neggs\nbread\n", PLAN + "eggs\n"),
     "moving their line": (PLAN, PLAN + "milk\n", "milk\n" + PLAN),
+    "moving their line of known words": (LIST, LIST + "buy tea\n", "buy tea\n" + LIST),
+    "adding a paragraph after they closed a gap": (
+        PROSE,
+        PROSE.replace("\n\nBring", "\nBring"),
+        PROSE.replace("\n\nBring", "\nBring") + "\n" + VET,
+    ),
     "moving paragraphs": (PROSE, PROSE + VET, MOVED + VET),
     "editing what they moved": (PROSE, MOVED, MOVED.replace("coat", "hat")),
     "wrapping lines": (PLAN, PLAN + VET, (PLAN + VET).replace("\n", " ")),
