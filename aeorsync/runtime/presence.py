@@ -42,8 +42,6 @@ def glob(folder: Path, pattern: str) -> list[Path]:
 
     A directory that exists but is closed to this user has no matches.
     """
-    if not is_dir(folder):
-        return []
     first, _, rest = pattern.partition("/")
     matches = []
     for path in _matching_entries(folder, first):
@@ -57,8 +55,11 @@ def _matching_entries(folder: Path, pattern: str) -> list[Path]:
         if any(wildcard in pattern for wildcard in "*?["):
             return [path for path in folder.iterdir() if fnmatch(path.name, pattern)]
         return [folder / pattern] if exists(folder / pattern) else []
-    except FileNotFoundError, PermissionError:
-        return []
+    except (OSError, ValueError) as error:
+        # Where a parent is closed, `is_dir` raises too.
+        if not is_dir(folder) or isinstance(error, FileNotFoundError | PermissionError):
+            return []
+        raise
 
 
 def _mode(path: Path, *, follow_symlinks: bool = True) -> int | None:

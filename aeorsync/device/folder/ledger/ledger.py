@@ -96,6 +96,8 @@ class Ledger(LedgerFile):
         self._groups = DirectoryGroups(self._db)
         self._directory_ids = BoundedDict[str, int](_CACHE_SIZE)
         self._copies: dict[str, ConflictCopy] | None = None
+        self._has_entries = False
+        """Whether some are known to exist. Each pass asks several times."""
         self._cached_epoch = self.cache_epoch
 
     # Synced state
@@ -155,6 +157,7 @@ class Ledger(LedgerFile):
         with self.transaction():
             keys = [self._row_key(path) for path in paths]
             self.write("DELETE FROM entries WHERE folder = ? AND name = ?", keys)
+            self._has_entries &= not keys
             self._clear_digests(folder for folder, _ in keys)
 
     def forget_below(self, path: str) -> None:
@@ -163,7 +166,7 @@ class Ledger(LedgerFile):
             folders = [(number,) for number, _ in self._subtree_directories(path)]
             self.write("DELETE FROM entries WHERE folder = ?", folders)
             self.write("DELETE FROM copies WHERE folder = ?", folders)
-            self._copies = None
+            self._copies, self._has_entries = None, False
             self._clear_digests(number for (number,) in folders)
             if path:
                 self.forget([path])
@@ -328,7 +331,11 @@ class Ledger(LedgerFile):
 
     def is_empty(self) -> bool:
         """Whether no path has a synced state."""
-        return not self.select("SELECT 1 FROM entries LIMIT 1")
+        with self.lock:
+            self._clear_outdated_caches()
+            if not self._has_entries:
+                self._has_entries = bool(self.select("SELECT 1 FROM entries LIMIT 1"))
+            return not self._has_entries
 
     # For the scan.
 
@@ -497,7 +504,7 @@ class Ledger(LedgerFile):
         """Clear the caches if they may be outdated. The caller must hold the lock."""
         if self._cached_epoch != self.cache_epoch:
             self._directory_ids.clear()
-            self._copies = None
+            self._copies, self._has_entries = None, False
             self._cached_epoch = self.cache_epoch
 
     def _directory_id(self, path: str, *, create: bool = False) -> int:
