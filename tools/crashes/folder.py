@@ -42,6 +42,7 @@ from aeorsync.node.storage.random_ids import first_head
 from aeorsync.node.storage.repository import Repository
 from aeorsync.remote.connection import Connection
 from aeorsync.runtime.concurrency import threads
+from aeorsync.system import processes
 from tests.support.api.nodes import running
 from tests.support.cluster.cycles import random_bytes
 from tests.support.folders.local import AheadClock
@@ -273,7 +274,7 @@ class FolderStory:
         self.require_old_or_new(base / "folder")
         server: Server = moment.reached.open()
         server.few = self.few
-        with as_before(moment.looks):
+        with as_before(moment.looks), patch.object(processes, "boot_id", lambda: "rebooted"):
             self.make_up(server, base)
 
     def make_up(self, server: Server, base: Path, *, may_have_markers: bool = False) -> None:

@@ -381,10 +381,16 @@ def unequal(seen: list[Seen], clients: list[FolderProcess], nodes: list[NodeProc
 
 
 def clear_clashes(seen: list[Seen], clients: list[FolderProcess], editors: list[Editor]) -> None:
-    """Do what a person does about a file and a folder of one name: move one away."""
+    """Do what a person does about a file and a folder of one name: move one away.
+
+    Also confirm the deletions that a client holds because it was killed before it knew the files.
+    """
     there = seen[len(clients)].tree
     for number, client in enumerate(clients):
-        for problem in client.note()["problems"]:
+        problems = client.note()["problems"]
+        if any("an earlier sync state" in problem["message"] for problem in problems):
+            client.aeorsync("sync", "release", "--delete-remote", str(client.root))
+        for problem in problems:
             path = problem["path"]
             here, other = seen[number].tree.get(path), there.get(path)
             if here and other and (here.kind == "folder") != (other.kind == "folder"):

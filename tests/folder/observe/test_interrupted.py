@@ -13,10 +13,16 @@ import pytest
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.versions import Kind
+from aeorsync.device.folder import transfers
 from aeorsync.device.folder.context import PassContext, synced_states_after_commit
+from aeorsync.device.folder.disk.directory import Directory, StagedFile
 from aeorsync.device.folder.disk.root import RootGoneError
 from aeorsync.device.folder.download.local_writer import LocalWriter, StateUpdates
 from aeorsync.device.folder.download.pull import _Pull
+from aeorsync.device.folder.guard import holds
+from aeorsync.device.folder.ledger.installs import unrecorded_installs
+from aeorsync.device.folder.ledger.ledger import Ledger
+from aeorsync.device.folder.model.events import Side
 from aeorsync.device.folder.model.local import SyncedState
 from aeorsync.device.folder.model.options import Options
 from aeorsync.device.folder.model.remote import RemoteScope
@@ -26,6 +32,7 @@ from aeorsync.device.folder.session import FolderSync
 from aeorsync.device.folder.stages.collect import ChangeCollector
 from aeorsync.errors import BadRequestError, NotFoundError, OverloadedError, UnavailableError
 from aeorsync.runtime import randomness
+from aeorsync.system import processes
 from aeorsync.wire.blobs import CommitReply, CommittedPath
 from tests.folder.scenarios import (
     Person,
@@ -121,6 +128,122 @@ def test_an_unrecorded_download_does_not_conflict_with_later_versions(
     assert b.sync().conflicts == (kind is Kind.FILE)
     assert (b.read("a"), b.read("b")) == ("second a", "second b")
     assert (b.path / "link").readlink() == Path("second")
+
+
+def kill_during_download(who: Person, owner: object, name: str, calls: int = 0) -> None:
+    """Kill a pass after some calls of a function. It can neither clean up nor record anything."""
+    whole, counter = getattr(owner, name), itertools.count()
+    with Ledger(who.ledger) as ledger:
+        kept: list[object] = []
+
+        def dying(*args: object) -> object:
+            if next(counter) < calls:
+                return whole(*args)
+            ledger.detect_external_writes()
+            kept.append(unrecorded_installs(ledger.journal).all())
+            raise KilledError
+
+        with (
+            patch.object(owner, name, dying),
+            patch.object(StagedFile, "close", StagedFile.close_descriptor),
+            patch.object(_Pull, "_record_batch", side_effect=KilledError),
+            pytest.raises(KilledError),
+        ):
+            who.sync()
+        ledger.detect_external_writes()
+        if kept:
+            unrecorded_installs(ledger.journal).update(kept[0])
+
+
+def require_held_until_released(a: Person, b: Person, path: str) -> None:
+    for _ in range(2):
+        with pytest.raises(holds.MassDeletionError) as held:
+            b.sync()
+        assert held.value.paths == {path}
+    assert "an earlier sync state" in held.value.message
+    a.sync()
+    assert (path in a.names, path in b.names) == (True, False)
+    with Ledger(b.ledger) as ledger:
+        holds.release_deletions(ledger, Side.REMOTE)
+    sync(b, a)
+    assert path not in a.names
+    assert are_equal(a, b)
+
+
+@pytest.mark.parametrize("what", ["new", "edited", "many", "large", "symlink", "moved", "parent"])
+def test_an_unrecorded_download_that_is_deleted_does_not_return(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, what: str
+) -> None:
+    create_and_sync(a, b, "keep", "d/old", *(["d/x"] if what == "edited" else []))
+    if what == "symlink":
+        (a.path / "d/x").symlink_to("old")
+    else:
+        a.write("d/x", {"moved": "d/old", "large": "long " * 20_000}.get(what, "new"))
+    if what == "moved":
+        a.delete("d/old")
+        monkeypatch.setattr("aeorsync.device.folder.sync_pass.SyncPass._may_have_moves", no_moves)
+    a.create_files(*(f"d/{number}" for number in range(9 if what == "many" else 0)))
+    a.sync()
+    if what == "large":
+        for name in ("MIN_REQUEST_BYTES", "MAX_REQUEST_BYTES", "INITIAL_REQUEST_BYTES"):
+            monkeypatch.setattr(transfers, name, 20_000)
+    kill_during_download(b, _Pull, "_record_in_ledger")
+    if what == "many":  # the record of a large batch outlasts a power failure
+        monkeypatch.setattr(processes, "boot_id", lambda: "rebooted")
+    (b.path / "d/x").unlink()
+    if what == "parent":
+        b.delete("d")
+    require_held_until_released(a, b, "d/x")
+
+
+async def no_moves(*_: object) -> bool:
+    return False
+
+
+@pytest.mark.parametrize(("count", "installed"), [(3, 0), (3, 2), (9, 0), (9, 4)])
+def test_a_kill_during_a_first_download_asks_nothing(
+    a: Person, b: Person, count: int, installed: int
+) -> None:
+    a.create_files(*map(str, range(count)))
+    a.sync()
+    kill_during_download(b, Directory, "install_staged", installed)
+    assert sum(name.isdecimal() for name in b.names) == installed
+    assert not b.sync().failures
+    assert are_equal(a, b)
+    assert len(b.names) == count
+
+
+def test_a_download_that_failed_before_a_kill_is_not_taken_for_deleted(
+    a: Person, b: Person
+) -> None:
+    a.create_files("x")
+    a.sync()
+    with patch.object(Directory, "install_staged", side_effect=OSError("refused")):
+        sync_with_failure(b, _Pull, "_record_in_ledger")
+    b.sync()
+    assert b.texts == {"x": "x"}
+
+
+def test_a_kill_right_after_an_exchange_does_not_bring_back_the_old_version(
+    a: Person, b: Person
+) -> None:
+    create_and_sync(a, b, "keep", "x")
+    a.write("x", "new")
+    a.sync()
+    kill_during_download(b, Directory, "_is_unchanged")
+    b.delete("x")
+    require_held_until_released(a, b, "x")
+
+
+def test_an_edit_wins_over_the_deletion_of_an_unrecorded_download(a: Person, b: Person) -> None:
+    create_and_sync(a, b, "keep")
+    a.create_files("x")
+    a.sync()
+    kill_during_download(b, _Pull, "_record_in_ledger")
+    b.delete("x")
+    a.write("x", "edited")
+    sync(a, b)
+    assert b.read("x") == "edited"
 
 
 def test_a_download_blocked_by_a_case_collision_is_not_matched_to_the_other_file(

@@ -10,8 +10,8 @@
     displaced               a user's file         restore its name, or use a similar one
     changing case           a file or directory   restore its name, or use a similar one
 
-The ledger identifies the user's file by its inode. If its replacement already has the name, the
-file is kept only if it differs from the synced state.
+The ledger identifies the user's file by its inode. If its replacement has already got the name,
+the file is kept only if it differs from the synced state.
 """
 
 from collections.abc import Callable, Iterable
@@ -95,7 +95,9 @@ def _delete_or_restore(
         return None
     was = _find_former_name(folder, ledger, name, temp, seen)
     wanted = was or _FALLBACK_NAME
-    if was is not None and temp.role != "c" and _is_redundant(folder, ledger, name, wanted, seen):
+    # An exchange never leaves the name free, so then the user has removed the replacement.
+    is_replaced = temp.role == "x" or (temp.role == "d" and folder.fingerprint(wanted) is not None)
+    if was is not None and is_replaced and _is_redundant(folder, ledger, name, wanted, seen):
         files.remove(name, folder.handle)
         return None
     restored_name = folder.restore_name(name, wanted)
@@ -123,9 +125,7 @@ def _is_redundant(
 ) -> bool:
     """Whether a displaced file is a hard link of its old name, or equals the synced state."""
     current = folder.fingerprint(wanted)
-    if current is None:
-        return False
-    if current.inode == seen.inode:
+    if current is not None and current.inode == seen.inode:
         return True
     synced = ledger.synced_state(local.join(folder.path, wanted))
     if synced is None or not synced.fingerprint.equals_ignoring_ctime(seen):

@@ -45,6 +45,7 @@ from aeorsync.device.folder.chunks import (
 from aeorsync.device.folder.context import PassContext
 from aeorsync.device.folder.disk.directory import Directory, NameCollisionError, StagedFile
 from aeorsync.device.folder.disk.root import BadNameError, DiskError, translate_disk_errors
+from aeorsync.device.folder.download.install_log import logging_installs
 from aeorsync.device.folder.download.local_writer import (
     LocalWriter,
     NotADirectoryConflictError,
@@ -218,7 +219,8 @@ class _ChunkedDownload:
             interrupted.log_replacements(self.context.ledger, [step])
             chunks = bytes(partial_file.chunks)
             partial_file.chunks.clear()
-            synced = writer.install_file(folder, step, file, chunks)
+            with logging_installs(self.context, [(step, local.sibling(step.path, file.name))]):
+                synced = writer.install_file(folder, step, file, chunks)
             self._folders.sync()
         return synced
 

@@ -50,6 +50,7 @@ from aeorsync.device.folder.disk.root import (
     SafeRoot,
     translate_disk_errors,
 )
+from aeorsync.device.folder.download.install_log import logging_installs
 from aeorsync.device.folder.local_checks.exclusions import MARKER_HASH, REMOTE_PRIVATE_MESSAGE
 from aeorsync.device.folder.model import local
 from aeorsync.device.folder.model.events import ProblemReason
@@ -262,11 +263,11 @@ class LocalWriter:
         """Create symlinks, in place of what is there."""
 
         def make(folders: OpenDirectories, download: Download) -> StateUpdates:
-            folder, remote_state = folders.open_parent(download.path), download.remote
+            folder, state = folders.open_parent(download.path), download.remote
             expected = self._prepare_target(folder, download)
-            with closing(
-                folder.create_staged_symlink(remote_state.content.decode(), remote_state.mtime_ns)
-            ) as staged:
+            staged = folder.create_staged_symlink(state.content.decode(), state.mtime_ns)
+            renames = [(download, local.join(folder.path, staged.name))]
+            with closing(staged), logging_installs(self._context, renames):
                 fingerprint = folder.install_staged(staged, local.name(download.path), expected)
             return {download.path: self._installed_state(fingerprint, download, b"")}
 
@@ -316,7 +317,8 @@ class LocalWriter:
                 self._require_unchanged_content(
                     old, source.path, source.fingerprint, source.content
                 )
-            old.move(local.name(source.path), new, name, source.fingerprint)
+            with logging_installs(self._context, [(download, source.path)]):
+                old.move(local.name(source.path), new, name, source.fingerprint)
             fingerprint = new.fingerprint(name)
             if fingerprint is None:
                 raise StaleError("it no longer exists")
@@ -575,6 +577,10 @@ class DownloadBatch:
         self._fsync_written_files()
         if self.fsyncs_each and self._staged:
             self._root.finish_batch()
+
+    def list_renames(self) -> list[tuple[Download, str]]:
+        """Return the staged downloads with their temporary paths."""
+        return [(step, local.sibling(step.path, file.name)) for step, file, _ in self._staged]
 
     def install(self) -> None:
         """Rename the staged files into place."""

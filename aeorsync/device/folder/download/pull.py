@@ -39,6 +39,7 @@ from aeorsync.device.folder.chunks import (
 from aeorsync.device.folder.context import PassContext, ProgressCounter
 from aeorsync.device.folder.disk import names
 from aeorsync.device.folder.disk.root import DiskError
+from aeorsync.device.folder.download.install_log import logging_installs
 from aeorsync.device.folder.download.large_files import PER_FILE_ERRORS, LargeDownload
 from aeorsync.device.folder.download.local_writer import (
     DownloadBatch,
@@ -48,6 +49,7 @@ from aeorsync.device.folder.download.local_writer import (
     max_open_directories,
 )
 from aeorsync.device.folder.download.renamed import move_partials
+from aeorsync.device.folder.ledger.installs import unrecorded_installs
 from aeorsync.device.folder.model import local
 from aeorsync.device.folder.model.events import (
     Deleted,
@@ -166,7 +168,7 @@ class _Pull:
         moves, stats = await blocking.run(self._find_moves, downloads), self._context.stats
         for some in batched(moves, MAX_BATCH_FILES):
             updates = await blocking.run(self._writer.move_files, some)
-            await blocking.run(self._context.record_synced, updates)
+            await blocking.run(self._record_in_ledger, [step.download for step in some], updates)
             # If a move fails, the file is fetched, and the old one deleted.
             succeeded = [step for step in some if step.path in updates]
             for step in succeeded:
@@ -369,15 +371,24 @@ class _Pull:
     async def _install_batch(self, staged_batch: DownloadBatch) -> None:
         """Rename staged files into place. A large batch is recorded with the next one."""
         if staged_batch.fsyncs_each:
-            await blocking.run(staged_batch.install)
+            await blocking.run(self._log_and_install, staged_batch)
             await blocking.run(staged_batch.folders.sync)
             await self._record_batch(staged_batch)
             return
         await self._sync_and_record_installed()
         # From here on the batch counts as installed, even if the next lines are cancelled.
         self._installed_batches.append(staged_batch)
-        await blocking.run(staged_batch.install)
+        await blocking.run(self._log_and_install, staged_batch)
         await blocking.run_shielded(staged_batch.close)
+
+    def _log_and_install(self, batch: DownloadBatch) -> None:
+        with logging_installs(
+            self._context,
+            batch.list_renames(),
+            batch.state_updates,
+            are_sources_durable=not batch.fsyncs_each,
+        ):
+            batch.install()
 
     async def _sync_and_record_installed(self) -> None:
         """Make staged data and the names of installed files durable, then record those files."""
@@ -460,11 +471,12 @@ class _Pull:
             self._progress.add(len(downloads), size)
 
     def _record_in_ledger(self, downloads: list[Download], updates: StateUpdates) -> None:
+        journal, paths = self._context.ledger.journal, paths_of(downloads)
         with self._context.ledger.transaction():
             self._context.record_synced(updates)
+            unrecorded_installs(journal).remove(paths)
             # Keep the log entry of a file that was replaced immediately, so its state is dropped.
-            ended = paths_of(downloads) - self._writer.replaced
-            self._context.ledger.journal.replacing.remove(ended)
+            journal.replacing.remove(paths - self._writer.replaced)
 
 
 def _split_colliding(folders: list[Download]) -> tuple[list[Download], list[Download]]:

@@ -8,6 +8,8 @@ was not sent yet. These records still tell which paths were synced and are missi
     `Journal.missing`            the ledger is older than the disk  because another computer has
                                                                       deselected it
     `local_checks.last_synced`   the user runs ``sync forget``      because of an accident
+    `download.install_log`       a download is about to get its     because its temporary file was
+                                   name, until it is recorded         deleted
 
 If the server still has that version, the path gets its synced state back, and its deletion is held
 at any limit. Otherwise the server's state wins, as an edit wins over a deletion.

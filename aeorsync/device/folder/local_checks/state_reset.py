@@ -46,6 +46,7 @@ from aeorsync.device.folder.disk.directory import Directory
 from aeorsync.device.folder.disk.file_content import read_files
 from aeorsync.device.folder.disk.root import SafeRoot
 from aeorsync.device.folder.ledger import deselected, withheld_paths
+from aeorsync.device.folder.ledger.installs import unrecorded_installs
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.model import local, remote
 from aeorsync.device.folder.model.events import ProblemReason
@@ -154,6 +155,7 @@ def discard_unreliable(
         if is_old or reasons.remote_deletes_enabled or reasons.has_stale_copies:
             begin_fresh_start(ledger, trusts_dates=not is_old)
         journal.unreported_changes.clear()
+        unrecorded_installs(journal).clear()
         ledger.clear_pending(ledger.pending_paths())
         journal.request_listing()
 

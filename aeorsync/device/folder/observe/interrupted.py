@@ -17,7 +17,8 @@ As a result, other clients' edits of these versions are treated as newer rather 
 and their deletions are not undone.
 
 A *download* is logged if it replaces a synced version. `find_unrecorded_downloads` finds the files
-that were installed but not recorded, and these become synced. For the other files:
+that were installed but not recorded, and these become synced. `download.install_log` finds those
+that the user has deleted since. For the other files:
 
     the fingerprint is unchanged    the file was not replaced, so nothing changes
     anything else                   the synced state is dropped, because it is unknown which
@@ -34,8 +35,6 @@ These races lose no content:
 
 - On a disk with neither stable inode numbers nor birth times, such a recreated empty directory can
   be removed again.
-- A deleted file can be downloaded again if the client was killed right after it wrote the file, or
-  if the response to the deletion was lost and the node has restarted.
 - If a lagging node lacks a commit whose response was lost, that version may stay as a conflict
   with the next edit.
 """

@@ -21,6 +21,7 @@ from aeorsync.device.folder.disk.temp_cleanup import (
     delete_obsolete_partials,
     needs_cleanup,
 )
+from aeorsync.device.folder.download.install_log import note_missing_installs
 from aeorsync.device.folder.ledger import backlog
 from aeorsync.device.folder.ledger.exchanges import unfinished_exchanges
 from aeorsync.device.folder.local_checks import exclusions, new_patterns, placeholders, state_reset
@@ -182,6 +183,7 @@ class ChangeCollector:
     def scan(self) -> LocalScan:
         """Scan the folder, cleaning up after an interrupted run if necessary. Blocking."""
         pair = self._pair
+        note_missing_installs(self._ledger, pair.root)
         if self._scan_scope.paths and not pair.root.has_reliable_timestamps:
             # These files may have been written without a change to their timestamps.
             self._ledger.mark_racy(self._scan_scope.paths)
