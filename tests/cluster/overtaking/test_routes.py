@@ -304,10 +304,10 @@ def test_quorum_write_that_does_not_fit_is_never_confirmed(route, case) -> None:
         pair.network.lines.limit(pair.source.id, RATE)
         writers = pair.lives[pair.source.id].member.guarantees.writers
         writer = await writers.begin("quorum", parse("/big"))
-        repository.commit(pair.writing("/big", VIDEO), Intent(observer=writer))
+        written = repository.commit(pair.writing("/big", VIDEO), Intent(observer=writer))
         if case == "moved in the same commit":
             repository.commit(lambda draft: move(draft, parse("/big"), parse("/moved")))
-        await asyncio.sleep(0.01)
+        await asyncio.wrap_future(written)
         waiting = asyncio.create_task(writers.wait(writer, 8))
         if case == "moved":
             await asyncio.sleep(1)
