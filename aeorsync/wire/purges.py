@@ -8,7 +8,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.wire.bodies import ListReply
 from aeorsync.wire.conflicts import Author
 
-BYTES_DEFERRED: Final = "its bytes go after a day and a half, since folders limit their copies"
+BYTES_DEFERRED: Final = "its bytes go once all nodes have acknowledged the purge"
 """A node has removed all references to the content, and deliberately delays freeing it."""
 
 

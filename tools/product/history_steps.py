@@ -119,7 +119,7 @@ def _record_purge(world: World, path: str, kept: set[Placed], *, is_reported_don
         purges = site.observer(site.nodes[0]).get("/system/purges").json()["items"]
         return all(node["done"] for one in purges for node in one["nodes"])
 
-    # The manual states that placed content goes after 36 hours, and that copies stay.
+    # The manual states that placed content goes after a few hours, and that copies stay.
     if ("backup", "") in world.history or site.is_cut or site.is_placed:
         return
     if not is_reported_done:

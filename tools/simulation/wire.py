@@ -115,7 +115,7 @@ class Wire:
         )
         place = None if cursor is None else parse_cursor(cursor, self._given.fingerprint)
         roots = None if held is None else (held[0].hex(), held[1].hex())
-        knows = bool(knowledge) and self._given.is_everything
+        knows = bool(knowledge)
         wishes = diff.DiffOptions(wants_knowledge=knows)
         if roots is not None and place is None:
             wishes = diff.DiffOptions(roots, knows)

@@ -39,11 +39,19 @@ class Ack(msgspec.Struct, frozen=True, array_like=True):
     node_id: int
     at: int  # when it published this, in milliseconds since the Unix epoch
     vector: Vector
+    # Only where a folder limits its copies; see `cluster.members.content_acks`.
+    offered: Vector = ()  # the versions that it has received, unless a filter hides them
+    wanted: Vector = ()  # the versions that all members should acknowledge
 
 
 def merge_knowledge(ours: Knowledge, theirs: Knowledge) -> dict[int, int]:
     """Merge the knowledge of two nodes."""
     return {**ours, **{i: n for i, n in theirs.items() if n > ours.get(i, 0)}}
+
+
+def common_knowledge(ours: Knowledge, theirs: Knowledge) -> dict[int, int]:
+    """Return the knowledge that two nodes both have."""
+    return {i: min(n, theirs[i]) for i, n in ours.items() if i in theirs}
 
 
 def merge_vectors(one: Vector, other: Vector) -> Vector:

@@ -51,6 +51,7 @@ from aeorsync.node.cluster.pull.plan import (
     Problem,
 )
 from aeorsync.node.cluster.pull.transfer import BATCH_IDS, BATCH_TARGET_S, MAX_BATCHES_IN_FLIGHT
+from aeorsync.node.storage.maintenance.offered import offered_vector
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.store.outgoing import compress_cloned
 from aeorsync.runtime import blocking
@@ -106,6 +107,9 @@ async def run_push(
     while has_more:
         # Read the knowledge vector before the page, so that the trees contain all that it covers.
         known = await blocking.run(context.repository.known_versions)
+        offered = None
+        if context.wants_knowledge:
+            offered = await blocking.run(offered_vector, context.repository)
         page = await blocking.run(
             read_page, context.repository, push.cursor, push.reader_filter, MAX_PAGE_CONTENT_BYTES
         )
@@ -113,7 +117,7 @@ async def run_push(
         if has_more and not page.items:
             push.cursor = page.cursor
             continue
-        reply = await push.offer_page(page, known)
+        reply = await push.offer_page(page, known, offered)
         if push.is_unnecessary(reply):
             break
         if push.must_restart(reply):
@@ -189,11 +193,15 @@ class PushCycle:
             skips_rejected=self.report.is_partial or not self._records_position,
         )
 
-    async def offer_page(self, page: FeedPage, known: Knowledge) -> OfferReply:
+    async def offer_page(
+        self, page: FeedPage, known: Knowledge, offered: Vector | None
+    ) -> OfferReply:
         """Offer a page and send its chunks; return the last response."""
         context = self._context
         connection = context.connection
-        header = replace(self.make_header(page), knowledge=self._knowledge_after_page(page, known))
+        header = self.make_header(page)
+        if self._records_position and not (self.report.is_partial or page.has_more):
+            header = replace(header, knowledge=self._knowledge_to_send(known), offered=offered)
         frames = entry_frames(page.items)
         files = await blocking.run(_page_file_keys, page) if page.items else {}
         file_bytes = sum(file.size for file in files)
@@ -231,15 +239,14 @@ class PushCycle:
             sent.update(delivered)
             sent_count += len(delivered)
 
-    def _knowledge_after_page(self, page: FeedPage, known: Knowledge) -> Vector | None:
-        """Return the knowledge vector that the peer has after this page; None if incomplete."""
+    def _knowledge_to_send(self, known: Knowledge) -> Vector | None:
+        """Return the knowledge vector that the peer has after the last page, if it gains one."""
         context = self._context
-        is_whole = self._records_position and not (self.report.is_partial or page.has_more)
         is_asked = context.wants_knowledge and not context.connection.has_local_filter
         # A peer with filters has not received everything. If it removes them, `must_restart`
         # offers everything again.
         was_narrow = any(self._peer_filters or ())
-        return to_vector(known) if is_whole and is_asked and not was_narrow else None
+        return to_vector(known) if is_asked and not was_narrow else None
 
     def peer_acknowledgement(self, reply: OfferReply) -> SyncAcknowledgement | None:
         """Return the peer's acknowledgement after the last page; None if it sends none."""

@@ -46,6 +46,7 @@ from aeorsync.node.cluster.pull.plan import (
     make_plan,
 )
 from aeorsync.node.cluster.push_claims import PushClaims
+from aeorsync.node.storage.maintenance.offered import record_offer
 from aeorsync.node.storage.maintenance.unfinished_downloads import UnfinishedDownload
 from aeorsync.node.storage.repository import Repository
 from aeorsync.runtime import blocking
@@ -125,6 +126,9 @@ class PushReceiver:
         takes_everything = not (policy.sync_paths or policy.excludes or complete.problems)
         if knowledge is not None and takes_everything and is_valid_knowledge(knowledge):
             await blocking.run(repository.add_knowledge, dict(knowledge))
+        offered = offer.header.offered
+        if offered is not None and not complete.problems and is_valid_knowledge(offered):
+            await blocking.run(record_offer, repository, sender, offered)
         failed_paths = [from_key(key) for key in complete.failed_keys[: limits.MAX_WAITING_PATHS]]
         return replace(
             reply,

@@ -1,17 +1,23 @@
 """Tests that content with limited copies waits for absent members, however long they are away."""
 
+from functools import partial
+
 import pytest
 
 from aeorsync.core.paths import parse
 from aeorsync.core.times import DAY_MS, HOUR_MS
 from aeorsync.node.cluster.acknowledgements.voters import Voters
+from aeorsync.node.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.node.storage.changes.operations import copy, delete
 from aeorsync.node.storage.commit.replaced_versions import past_versions
 from aeorsync.node.storage.content.files import LostChunkError
+from aeorsync.node.storage.maintenance.purging import PurgeWorker
 from aeorsync.node.storage.maintenance.scrub import scrub
 from aeorsync.node.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.node.storage.maintenance.verify import verify
+from aeorsync.node.storage.records.purges import purge_and_record
 from aeorsync.node.storage.snapshots import snapshots
+from aeorsync.node.storage.snapshots.purge import preview_purge
 from aeorsync.runtime.progress import ignore_progress
 from tests.support.cluster.placement import Story
 from tests.support.storage.maintenance import FakeDisk
@@ -24,14 +30,28 @@ def isolate(it: Story, node: PlacedNode) -> None:
     it.run.apart |= {frozenset((node.id, other.id)) for other in it.run.up()}
 
 
-async def exchange_acknowledgements(it: Story) -> None:
+def connect(node: PlacedNode, peer: PlacedNode, *excludes: str) -> None:
+    """Give a node a peer connection that excludes some paths."""
+    node.filters[peer.id] = None, excludes or None
+    record = PeerConnectionRecord(id=peer.id, address="", node_id=peer.id, excludes=excludes)
+    PeerConnectionStore(node.repository).save(record)
+
+
+def filter_out(it: Story, node: PlacedNode, glob: str) -> None:
+    for other in it.run.up():
+        if other is not node:
+            connect(node, other, glob)
+            connect(other, node, glob)
+
+
+async def exchange_acknowledgements(it: Story, rounds: int = 2, *, pushes: bool = False) -> None:
     """Let the nodes that reach each other sync, and acknowledge what they have received."""
-    present = [node for node in it.run.up() if it.run.can_talk(node, it.keepers[0])]
-    for _ in range(2):
+    present = [node for node in it.run.up() if any(node.ways())]
+    for _ in range(rounds):
         for asker in present:
             for server in present:
                 if asker is not server:
-                    await it.run.cycle(asker, server)
+                    await (it.run.push if pushes else it.run.cycle)(asker, server)
         for node in present:
             await STEPS["tend"](it.run, it.run.nodes.index(node))
 
@@ -106,6 +126,155 @@ async def test_content_goes_once_all_members_that_may_list_it_know(
     put(holder.repository, it.path, b"another cut")
     await clean_up_after(it, 2 * DAY_MS)
     assert not holder.holds(it.content)
+
+
+@pytest.mark.parametrize("pushes", [False, True], ids=["pulled", "pushed"])
+@pytest.mark.parametrize(
+    "member", ["filtered", "filtered author", "leaf", "leaf without the folder"]
+)
+async def test_a_member_with_a_filter_lets_the_history_expire(
+    it: Story, member: str, *, pushes: bool
+) -> None:
+    holder = it.keepers[0]
+    filter_out(it, it.writer, "/d/**" if member == "leaf without the folder" else "/other/**")
+    if member.startswith("leaf"):
+        it.run.apart |= {frozenset((it.writer.id, node.id)) for node in it.keepers}
+        for node in it.keepers:
+            for one, other in ((node, it.writer), (it.writer, node)):
+                gone = PeerConnectionRecord(id=other.id, address="")
+                PeerConnectionStore(one.repository).remove(gone)
+    holder.repository.policies.update(FOLDER, {"keep_versions": 0}).result(0)
+    author = it.writer if member == "filtered author" else holder
+    put(author.repository, it.path, b"another cut")
+    await exchange_acknowledgements(it, 6, pushes=pushes)
+    it.run.world.now += 2 * DAY_MS
+    await STEPS["thin"](it.run, it.run.nodes.index(holder))
+    await it.run.collect(holder)
+    assert not holder.holds(it.content)
+
+
+@pytest.mark.parametrize("name", ["copy", "snapshot"])
+async def test_content_stays_while_a_filter_hides_its_other_name(it: Story, name: str) -> None:
+    assert await it.drops()
+    there, holder = it.writer.repository, it.keepers[0].repository
+    filter_out(it, it.writer, "/d/own/**")
+    if name == "copy":
+        there.commit(lambda draft: copy(draft, it.path, parse("/d/own/kept"))).result(0)
+    else:
+        snapshots.commit(there, lambda draft: snapshots.make_snapshot(there, draft, "a", {}))
+    holder.policies.update(FOLDER, {"keep_versions": 0}).result(0)
+    put(holder, it.path, b"another cut")
+    for _ in range(4):
+        await clean_up_after(it, 2 * DAY_MS)
+    assert all(node.holds(it.content) for node in it.keepers)
+
+
+async def test_a_member_acknowledges_nothing_while_its_source_of_the_folder_is_away(
+    it: Story,
+) -> None:
+    holder = it.keepers[0]
+    film = put(holder.repository, it.path, b"the film").content
+    await it.run.quiet()
+    filter_out(it, it.writer, "/d/**")
+    connect(it.writer, holder, "/other/**")
+    connect(holder, it.writer, "/other/**")
+    await exchange_acknowledgements(it)
+    it.run.apart.add(frozenset((it.writer.id, holder.id)))
+    holder.repository.policies.update(FOLDER, {"keep_versions": 0}).result(0)
+    put(holder.repository, it.path, b"another cut")
+    for _ in range(4):
+        await clean_up_after(it, 2 * DAY_MS)
+    assert all(node.holds(film) for node in it.keepers)
+
+
+async def test_acknowledgements_of_filtered_members_come_to_rest(it: Story) -> None:
+    filter_out(it, it.writer, "/other/**")
+    put(it.writer.repository, it.path, b"another cut")
+    await exchange_acknowledgements(it, 6)
+    heads = [node.repository.head.seq for node in it.run.up()]
+    await exchange_acknowledgements(it)
+    assert [node.repository.head.seq for node in it.run.up()] == heads
+
+
+def purge(it: Story, path: str, *, old_versions: bool = False) -> None:
+    node = it.keepers[0].repository
+    found = preview_purge(node, parse(path), old_versions=old_versions)
+    operation = partial(
+        purge_and_record,
+        node,
+        purge_id="0" * 16,
+        path=parse(path),
+        seen=found.seen,
+        in_snapshots=found.in_snapshots,
+    )
+    node.commit(operation, alone=True).result(0)
+
+
+def work_on_purges(nodes: list[PlacedNode]) -> bool:
+    """Let some nodes do their share of the purges; return whether they have finished."""
+    finished = []
+    for node in nodes:
+        worker = PurgeWorker(node.repository, node.collector, node.clock, lambda: None)
+        node.is_tending = True
+        finished.append(any(worker.process_purges() for _ in range(3)))
+        node.is_tending = False
+    return all(finished)
+
+
+@pytest.mark.parametrize("purged", ["file", "deleted file", "old version"])
+async def test_a_purge_spares_the_copy_that_an_absent_node_has_made(
+    it: Story, purged: str
+) -> None:
+    assert await it.drops()
+    isolate(it, it.writer)
+    holder, kept = it.keepers[0].repository, parse("/d/kept")
+    it.writer.repository.commit(lambda draft: copy(draft, it.path, kept)).result(0)
+    if purged == "deleted file":
+        holder.commit(lambda draft: delete(draft, it.path)).result(0)
+    elif purged == "old version":
+        put(holder, it.path, b"another cut")
+    purge(it, it.path, old_versions=purged != "file")
+    for _ in range(3):
+        await exchange_acknowledgements(it)
+        work_on_purges(it.keepers)
+        await clean_up_after(it, 20 * DAY_MS)
+    for node in it.keepers:
+        assert node.holds(it.content)
+        with node.repository.view() as view:
+            assert not list(past_versions(view, it.path))
+    it.run.apart.clear()
+    await exchange_acknowledgements(it, 3)
+    assert work_on_purges(it.run.up())
+    assert any(node.holds(it.content) for node in it.run.up())
+
+
+async def test_a_purge_erases_as_soon_as_all_members_have_acknowledged_it(it: Story) -> None:
+    purge(it, it.path)
+    await it.run.round()
+    assert not work_on_purges(it.run.up())
+    await exchange_acknowledgements(it)
+    assert work_on_purges(it.run.up())
+    assert not any(node.holds(it.content) for node in it.run.up())
+
+
+@pytest.mark.parametrize("purged", ["old version", "deleted file", "file without a limit"])
+async def test_a_purge_waits_for_nobody_if_no_member_can_need_the_content(
+    it: Story, purged: str
+) -> None:
+    holder, path, content = it.keepers[0], it.path, it.content
+    it.run.world.now += HOUR_MS
+    if purged == "old version":
+        put(holder.repository, path, b"another cut")
+    elif purged == "deleted file":
+        holder.repository.commit(lambda draft: delete(draft, it.path)).result(0)
+    else:
+        path = parse("/secret")
+        content = put(holder.repository, path, b"a password").content
+    await exchange_acknowledgements(it)
+    isolate(it, it.writer)
+    purge(it, path, old_versions=path == it.path)
+    assert work_on_purges([holder])
+    assert not holder.holds(content)
 
 
 async def test_an_absent_node_does_not_hold_back_folders_without_a_limit(it: Story) -> None:

@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from aeorsync import Client
 from aeorsync.config.values import Exit
 from tests.support.commands.processes import SOON, Run
@@ -54,3 +56,25 @@ def test_a_folder_is_not_purged_on_a_node_that_receives_only_a_part_of_it(tmp_pa
         assert purge(b, "/docs") == 409
         assert b.read("/docs/plan") == b"/docs/plan"
         assert (purge(b, "/docs/menu"), purge(b, "/photos"), purge(a, "/docs")) == (200,) * 3
+
+
+@pytest.mark.parametrize("restriction", ["filter", "writers"])
+def test_restricted_members_acknowledge_a_purge_in_a_limited_folder(
+    tmp_path: Path, restriction: str
+) -> None:
+    with pair(tmp_path, *SOON, "--tombstone-retention", "3s") as (a, b):
+        policy: dict[str, object] = {"path": "/films", "copies": 1}
+        if restriction == "writers":
+            policy["writers"] = [a.node_id]
+        else:
+            a.request_json("PATCH", f"/sync/peers/{b.node_id}", json={"excludes": ["/own/**"]})
+        a.request_json("PUT", "/sync/policies", json=policy)
+        a.put("/films/one", b"a film")
+        wait_until(lambda: "/films/one" in b.paths())
+        a.request_json("POST", "/system/purges", json={"path": "/films/one"})
+
+        def list_finished() -> list[bool]:
+            [purge] = a.request_json("GET", "/system/purges")["items"]
+            return [node["done"] for node in purge["nodes"]]
+
+        wait_until(lambda: list_finished() == [True, True], 60)

@@ -11,7 +11,7 @@ import pytest
 
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import chunk_id, content_hash
-from aeorsync.core.paths import parse, to_key
+from aeorsync.core.paths import to_key
 from aeorsync.errors import NotFoundError, UnavailableError
 from aeorsync.node.cluster.feed import key_matches_filter
 from aeorsync.node.storage.changes import operations
@@ -421,22 +421,6 @@ def test_a_filter_that_hides_the_path_hides_its_purge(remote_node: Repository) -
     assert not key_matches_filter(Filter.parse(excluded=["/notes/**"]), key)
 
 
-def test_with_limited_copies_content_is_removed_after_a_grace_period(
-    local_node: Repository, remote_node: Repository, clock: FakeClock
-) -> None:
-    local_node.policies.update(parse("/docs"), {"copies": 1}).result(30)
-    exchange(local_node, remote_node)
-    purge(local_node)
-    clock.now += 2 * GRACE_MS  # the other node was away
-    pull(remote_node, local_node)
-    assert remote_node.placement.is_limited
-    assert not run_purge_worker(remote_node, clock)
-    assert not remote_node.missing_chunks([chunk_id(SECRET)])
-    clock.now += GRACE_MS + 1000
-    assert run_purge_worker(remote_node, clock)
-    assert remote_node.missing_chunks([chunk_id(SECRET)])
-
-
 @contextmanager
 def open_node(folder: Path, clock: FakeClock, backup: Path | None = None) -> Iterator[Repository]:
     """Open node 1 in a data folder, optionally restoring a backup first."""
@@ -473,22 +457,21 @@ def test_node_restored_from_a_backup_repeats_the_purge(
         assert files_containing_secret(tmp_path, SECRET, OLDER) == []
 
 
-def test_restored_node_starts_the_grace_period_when_it_receives_the_purge(
-    remote_node: Repository, clock: FakeClock, tmp_path: Path
+def test_with_limited_copies_content_waits_for_a_member_and_then_leaves_no_trace(
+    clock: FakeClock, tmp_path: Path
 ) -> None:
     with open_node(tmp_path / "a", clock) as node:
+        Members(node).add_missing([1, 2])
         node.policies.update("/docs", {"copies": 1}).result(30)
         put(node, PATH, SECRET)
-    backup = shutil.copytree(tmp_path / "a", tmp_path / "backup")
-    with open_node(tmp_path / "a", clock) as node:
         purge(node)
         assert not run_purge_worker(node, clock)
-        pull(remote_node, node)
-    clock.now += 2 * GRACE_MS
-    with open_node(tmp_path / "a", clock, backup) as node:
-        pull(node, remote_node)
+    clock.now += 100 * GRACE_MS
+    with open_node(tmp_path / "a", clock) as node:
         assert not run_purge_worker(node, clock)
-        clock.now += GRACE_MS + 1000
+        GarbageCollector(node, clock).run(deleted=True)
+        assert (end_reasons(node, PATH), node.missing_chunks([chunk_id(SECRET)])) == ([], set())
+        Members(node).remove(2)
         assert run_purge_worker(node, clock)
         assert files_containing_secret(tmp_path, SECRET) == []
 

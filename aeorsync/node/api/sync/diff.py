@@ -80,6 +80,7 @@ from aeorsync.node.cluster.feed import (
     read_page,
 )
 from aeorsync.node.cluster.inline import inline_frames
+from aeorsync.node.storage.maintenance.offered import offered_vector
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.store.base import Head
 from aeorsync.runtime import blocking
@@ -146,7 +147,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         cursor = None
         if request.cursor is not None:
             cursor = parse_cursor(request.cursor, reader_filter.peer_scope.fingerprint)
-        options = _read_diff_options(call, request, reader_filter)
+        options = _read_diff_options(call, request)
         body, chunk_ids = await with_recovery(
             call.node, _framed_page, call.node.repository, cursor, reader_filter, options
         )
@@ -282,13 +283,10 @@ class DiffOptions(msgspec.Struct, frozen=True):
 _NO_OPTIONS = DiffOptions()
 
 
-def _read_diff_options(
-    call: Call, request: DiffRequest, reader_filter: ReaderFilter
-) -> DiffOptions:
+def _read_diff_options(call: Call, request: DiffRequest) -> DiffOptions:
     query = call.query
     is_peer = call.caller.is_peer
-    is_whole = reader_filter.wanted.accepts_everything and reader_filter.peer_scope.is_everything
-    wants_knowledge = request.knowledge and is_peer and is_whole
+    wants_knowledge = request.knowledge and is_peer
     takes_stored = is_peer and requested_encoding(call.request) is Encoding.ZSTD
     return DiffOptions(
         root_hashes=_client_root_hashes(request),
@@ -310,22 +308,28 @@ def _framed_page(
     options: DiffOptions = _NO_OPTIONS,
 ) -> tuple[bytes, Collection[bytes]]:
     """Return a page, and the chunks of its files if the node may fetch only some chunks."""
-    # Read before the view is opened, so that the view contains everything that is known.
-    known = to_vector(repository.known_versions()) if options.wants_knowledge else None
     scope = reader_filter.peer_scope
+    is_whole = reader_filter.wanted.accepts_everything and scope.is_everything
+    known = offered = None
+    if options.wants_knowledge:
+        # Read before the view is opened, so that the view contains everything that is known.
+        offered = offered_vector(repository)
+        known = to_vector(repository.known_versions()) if is_whole else None
     max_bytes = None if scope.is_everything else _MAX_FILTERED_PAGE_BYTES
     page = read_page(repository, cursor, reader_filter, max_bytes, options.root_hashes)
     head, same = page.head, options.state_digest
-    known = None if page.has_more else known
+    if page.has_more:
+        known = offered = None
     if (
         page.cursor == cursor
         and known is not None
+        and offered in {None, known}
         and same == state_digest(head.root.hex(), known).text
     ):
         unchanged = UnchangedReply(head.node, repository.database_id, same=True)
         return framing.encode(framing.Kind.END, pack(unchanged)), set()
     cursor_text = format_cursor(page.cursor, scope.fingerprint)
-    end = DiffEnd(cursor_text, page.has_more, head.root.hex(), known)
+    end = DiffEnd(cursor_text, page.has_more, head.root.hex(), known, offered)
     header = DiffHeader(
         node_id=head.node,
         database=repository.database_id,

@@ -9,8 +9,7 @@
 node drops only what its own published knowledge covers. Otherwise other nodes would wait forever
 for an acknowledgement that this node no longer has a reason to send. Nothing is written while no
 tombstone is old enough, so an idle cluster stays idle. Where a folder limits its copies, a node
-acknowledges all tombstones and replaced versions regardless of their age, because the others keep
-that content until then (`storage.maintenance.awaited_history`).
+also publishes whenever others keep content until it does (`cluster.members.content_acks`).
 """
 
 import asyncio
@@ -34,13 +33,13 @@ from aeorsync.core.replication.knowledge import (
 )
 from aeorsync.core.versions import Entry, decode_entry
 from aeorsync.errors import AeorError
+from aeorsync.node.cluster.members.content_acks import ContentAcknowledgement
 from aeorsync.node.cluster.members.polls import (
     MAX_POLLED,
     TombstonePolls,
     UnacknowledgedTombstone,
     can_poll,
 )
-from aeorsync.node.storage.commit.replaced_versions import parse
 from aeorsync.node.storage.records.members import ACKS, Members
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.store.base import Change
@@ -151,13 +150,14 @@ class TombstoneCollector:
 
     def collect(self) -> TombstoneDropReport:
         """Publish this node's knowledge if needed, then drop tombstones. Blocking; durable."""
-        plan = self._plan()
+        content = ContentAcknowledgement(self._repository)
+        plan = self._plan(is_awaited=content.is_due)
         if plan.is_retracted:
             _log.warning("this database was restored from an older copy", node=self._node)
         # A push that began earlier may still bring a deleted file to a member that is then polled.
         may_publish = self._is_quiet() or not self._polls.read_replies()
         if (plan.must_publish and may_publish) or plan.is_retracted:
-            self._publish_knowledge(plan.known)
+            self._publish_knowledge(plan.known, content)
             plan = self._plan()
         forgotten = 0
         while True:
@@ -178,14 +178,14 @@ class TombstoneCollector:
         batches = batched(free, TOMBSTONES_PER_COMMIT)
         return sum(self._repository.remove_tombstones(batch).result() for batch in batches)
 
-    def _plan(self) -> TombstoneDropPlan:
+    def _plan(self, *, is_awaited: bool = False) -> TombstoneDropPlan:
+        """``is_awaited``: other nodes wait for this node, whatever the tombstones need."""
         # The knowledge is read before the trees, so the trees contain all that it covers.
         known = self._repository.known_versions()
         limit = self._repository.rate_limited_clock.now_ms() - self._retention_ms
         droppable: list[tuple[bytes, Entry]] = []
         pollable: list[UnacknowledgedTombstone] = []
         waiting = 0
-        is_awaited, was_limited = False, self._repository.placement.was_ever_limited
         members = self._members.current_ids()
         everybody = frozenset(members)
         replies = self._polls.read_replies()
@@ -195,8 +195,6 @@ class TombstoneCollector:
             is_retracted = not is_subset(ours, known)
             vectors = acknowledged_knowledge(acks, members, known)
             for key, data in view.tombstones(system=True):
-                if was_limited and not is_awaited:
-                    is_awaited = self._is_content_awaited(key, data, known, ours)
                 if key.startswith(REPLACED):
                     continue  # `storage.maintenance.thinning` removes them
                 entry = decode_entry(data)
@@ -225,16 +223,6 @@ class TombstoneCollector:
             everybody,
         )
 
-    def _is_content_awaited(
-        self, key: bytes, data: bytes, known: Knowledge, published: Knowledge
-    ) -> bool:
-        """Whether other nodes keep the content of a tombstone until this node publishes."""
-        entry = decode_entry(data)
-        if knows_all_versions(published, entry) or not knows_all_versions(known, entry):
-            return False
-        past = parse(key, data) if key.startswith(REPLACED) else None
-        return self._repository.placement.may_be_partial(key, past.arrived_ms if past else None)
-
     def _owes_knowledge(
         self, members: Sequence[int], acks: Mapping[int, Ack], *, is_awaited: bool
     ) -> bool:
@@ -244,10 +232,12 @@ class TombstoneCollector:
         is_late = bool(acks) and self._node not in acks
         return self._node in members and (is_awaited or is_late)
 
-    def _publish_knowledge(self, known: Knowledge) -> None:
+    def _publish_knowledge(self, known: Knowledge, content: ContentAcknowledgement) -> None:
         vector = to_vector(known)
         if vector is not None:
-            self._members.acknowledge(Ack(self._node, self._wall.now_ms(), vector))
+            offered, wanted = to_vector(content.offered) or (), to_vector(content.wanted) or ()
+            ack = Ack(self._node, self._wall.now_ms(), vector, offered, wanted)
+            self._members.acknowledge(ack)
 
 
 def _is_expired_tombstone(entry: Entry, limit_ms: int) -> bool:

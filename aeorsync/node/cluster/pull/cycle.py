@@ -46,6 +46,7 @@ from aeorsync.node.cluster.pull.plan import (
     exclude_failed_files,
     make_plan,
 )
+from aeorsync.node.storage.maintenance.offered import record_offer
 from aeorsync.node.storage.repository import MergeCounts, Repository
 from aeorsync.remote.peer import DiffPage, PeerClient
 from aeorsync.runtime import blocking
@@ -255,15 +256,16 @@ async def _record_page(context: PeerContext, end: DiffEnd, cursor: str | None) -
         await blocking.run(context.repository.add_knowledge, dict(end.knowledge))
         context.state.known_at = end.cursor
         context.state.known = state_digest(end.root_hash, end.knowledge)
+    if end.offered is not None and not end.more:
+        peer_id = context.connection.peer_id
+        await blocking.run(record_offer, context.repository, peer_id, end.offered)
 
 
 async def fetch_diff_page(context: PeerContext, cursor: str | None) -> DiffPage:
     """Request the next page of the entries that changed at the peer."""
     connection = context.connection
-    # The vector may only be learned by a node that takes everything the peer has.
-    asks = context.wants_knowledge and not connection.has_local_filter
-    knowledge: bool | StateDigest = asks
-    if asks and context.state.known is not None and cursor == context.state.known_at:
+    knowledge: bool | StateDigest = context.wants_knowledge
+    if knowledge and context.state.known is not None and cursor == context.state.known_at:
         knowledge = context.state.known
     head = context.repository.head
     page = await context.remote.fetch_changes(

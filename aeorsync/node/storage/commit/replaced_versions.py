@@ -95,7 +95,10 @@ def retain_replaced_versions(
         draft, lambda key, old: draft.is_edited(replaced_version_key(key, old) or b"")
     )
     for key, before, after in draft.edits(0):
-        if is_system_key(key) or (before is not None and is_purged(before, after)):
+        if is_system_key(key):
+            continue
+        if before is not None and is_purged(before, after):
+            _retain_purged_content(draft, key, before, after, placement)
             continue
         for old, is_wanted in (
             () if before is None else _list_unretained(draft, key, before, after)
@@ -106,6 +109,21 @@ def retain_replaced_versions(
         if key not in draft.peer_merged_keys:
             arrivals.record_change(key, before, after)
     arrivals.finish()
+
+
+def _retain_purged_content(
+    draft: Draft, key: bytes, before: Entry, after: Entry, placement: ContentPlacement
+) -> None:
+    """Retain purged files that a member may have copied, until the purge removes the history.
+
+    It then keeps their content as long as necessary (`storage.maintenance.purging`).
+    """
+    for old in before.versions:
+        is_gone = old.is_file and old not in after.versions
+        if is_gone and placement.may_be_partial(key, old.updated):
+            record_key = replaced_version_key(key, old)
+            if record_key is not None and draft.entry(record_key) is None:
+                retain_version(draft, key, old)
 
 
 def _list_unretained(

@@ -4,7 +4,10 @@ Where a folder limits its copies, a node can copy, move or snapshot a file witho
 content. The nodes that have the content may replace or delete the file before they learn of that.
 They therefore keep it until every member has acknowledged the record that retains it
 (`core.replication.knowledge`), and until they have the trees of all snapshots. By then they know
-every other name of the content, and no member can give it a new one.
+every other name of the content, and no member can give it a new one. Where filters prevent
+knowledge, the versions that a node was offered count instead (`cluster.members.content_acks`).
+
+A purge removes the records at once, and keeps only a local list of their content (`HELD_CONTENT`).
 
 A node remembers the acknowledgements that have counted once. Otherwise a full node, which falls
 behind its peers, could free nothing.
@@ -14,14 +17,16 @@ from typing import Final
 
 from aeorsync.core.replication.knowledge import (
     acknowledged_knowledge,
+    is_subset,
     knows_all_versions,
     merge_knowledge,
 )
-from aeorsync.core.versions import Entry
+from aeorsync.core.versions import Content, Entry
+from aeorsync.node.storage.maintenance.offered import read_offered_by_all
 from aeorsync.node.storage.records.members import Members
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.store.base import MAINTENANCE_NOTES
-from aeorsync.node.storage.store.local_records import LocalRecord, msgpack_encoding
+from aeorsync.node.storage.store.local_records import LocalRecord, LocalRecordMap, msgpack_encoding
 from aeorsync.node.storage.tree.snapshot_records import (
     history_owner_key,
     read_snapshots_and_forks,
@@ -30,6 +35,10 @@ from aeorsync.node.storage.tree.snapshot_records import (
 _ACKNOWLEDGED: Final = LocalRecord(
     MAINTENANCE_NOTES, "acknowledged", msgpack_encoding(dict[int, dict[int, int]])
 )
+HELD_CONTENT: Final = LocalRecordMap(
+    "purged content", msgpack_encoding(dict[bytes, list[Content]])
+)
+"""By purge id and tree key, the content that stays until all members acknowledge the purge."""
 
 
 class AwaitedHistory:
@@ -47,13 +56,18 @@ class AwaitedHistory:
         ours, node_ids = repository.known_versions(), members.current_ids()
         if {*node_ids} <= {repository.head.node}:
             return {}
+        offered = read_offered_by_all(repository, ours)
         with repository.view() as view:
             records = read_snapshots_and_forks(view, repository.read)
             has_trees = all(repository.has_trees(record.trees) for record in records)
             acks = members.acks(view) if has_trees else {}
         before = _ACKNOWLEDGED.read(repository) or {}
         pairs = zip(node_ids, acknowledged_knowledge(acks, node_ids, ours), strict=True)
-        return {node: merge_knowledge(before.get(node, {}), vector) for node, vector in pairs}
+        known = {node: merge_knowledge(before.get(node, {}), vector) for node, vector in pairs}
+        for node in known.keys() & acks.keys():
+            if is_subset(theirs := dict(acks[node].offered), offered):
+                known[node] = merge_knowledge(known[node], theirs)
+        return known
 
     def remember(self) -> None:
         """Store the acknowledgements, so that they still count if this node falls behind."""

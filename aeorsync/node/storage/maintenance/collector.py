@@ -5,6 +5,7 @@ The following data is in use:
 - everything in the live tree and the tombstone tree, including the losing versions of conflicts
   and the files that can be undeleted;
 - everything in the trees of snapshots and the base trees of forks;
+- purged content that a member may still need (`storage.maintenance.awaited_history`);
 - everything that an open view can read;
 - the received chunks of unfinished downloads from peers
   (`storage.maintenance.unfinished_downloads`);
@@ -38,6 +39,7 @@ import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import chain
 
 from aeorsync.core import stored_responses
 from aeorsync.core.batches import batched
@@ -46,7 +48,7 @@ from aeorsync.core.versions import Content
 from aeorsync.errors import BusyError, UnavailableError
 from aeorsync.node.storage.commit.tree_retention import COMPLETE_TREES
 from aeorsync.node.storage.maintenance import unfinished_downloads
-from aeorsync.node.storage.maintenance.awaited_history import AwaitedHistory
+from aeorsync.node.storage.maintenance.awaited_history import HELD_CONTENT, AwaitedHistory
 from aeorsync.node.storage.maintenance.droppable_files import NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.node.storage.maintenance.eviction import (
     NO_EVICTION,
@@ -185,7 +187,7 @@ class GarbageCollector:
                 before = now_ms - min(FULL_DISK_GRACE_MS, ran_ms)
             since = NEVER_MS if deleted else 0
             if erase_all:
-                before, garbage = before if is_limited else NEVER_MS, 0.0
+                before, garbage = NEVER_MS, 0.0
             plan = NO_EVICTION
             if since != NEVER_MS:
                 plan = plan_eviction(self._repository, now_ms, check, garbage)
@@ -397,6 +399,10 @@ class _CollectionRun:
         for content in self.criteria.unfinished:
             self._marking.add_unfinished_file(content)
         self._mark_current_trees()
+        # After the trees, because a purge lists the content before it removes the records.
+        for held in HELD_CONTENT.all(self.repository).values():
+            for content in chain.from_iterable(held.values()):
+                self._marking.add_unfinished_file(content)
         self._began = self._marked.seq if self._marked is not None else 0
         self._mark_current_trees()
 

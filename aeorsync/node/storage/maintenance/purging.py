@@ -11,6 +11,10 @@ nothing. The work therefore resumes after a crash, and also covers data that an 
 delivers later. Once all members are done, a purge is no longer checked until a member withdraws
 its status. That happens if its data folder is an older copy (`storage.records.purges`) or it has
 imported an older export.
+
+Where a folder limits its copies, a member may have copied a purged file without having its content
+(`storage.maintenance.awaited_history`). The collection spares such content, and runs again once
+all members have acknowledged the purge. By then, every copy refers to its content here too.
 """
 
 from collections.abc import Callable, Sequence
@@ -19,6 +23,7 @@ from typing import Final, NamedTuple
 
 from aeorsync.core.batches import batched
 from aeorsync.core.paths import TreePath
+from aeorsync.core.versions import Entry, encode_entry
 from aeorsync.errors import BusyError, UnavailableError
 from aeorsync.node.storage.changes.purge import (
     KeyedEntry,
@@ -27,7 +32,9 @@ from aeorsync.node.storage.changes.purge import (
     purge_late_deletions,
     related_entries_in_view,
 )
-from aeorsync.node.storage.maintenance.collector import GRACE_MS, GarbageCollector
+from aeorsync.node.storage.commit.replaced_versions import parse
+from aeorsync.node.storage.maintenance.awaited_history import HELD_CONTENT, AwaitedHistory
+from aeorsync.node.storage.maintenance.collector import GarbageCollector
 from aeorsync.node.storage.records.members import MEMBERS, Members
 from aeorsync.node.storage.records.purges import (
     Purge,
@@ -45,6 +52,7 @@ from aeorsync.node.storage.snapshots.purge import (
 from aeorsync.node.storage.tree.snapshot_records import (
     HISTORY_PREFIXES,
     PURGES,
+    REPLACED,
     Fork,
     Snapshot,
     read_snapshots_and_forks,
@@ -140,7 +148,10 @@ class PurgeWorker:
                 self._report_status(purge, "" if was_done else found.awaited)
                 is_done = False
             elif not was_done:
-                due.append(purge)
+                is_held = self._still_holds_content(purge)
+                is_done = is_done and not is_held
+                if not (is_held and purge.remaining_work.get(self._node) == BYTES_DEFERRED):
+                    due.append(purge)
         return self._collect_garbage(due) and is_done
 
     def _read_unfinished_purges(self) -> Sequence[Purge]:
@@ -219,6 +230,7 @@ class PurgeWorker:
         rewrites = purge.written.node == self._node or age_ms >= TAKEOVER_DELAY_MS
         # Report first, so that this node is not done until it has collected garbage again.
         self._report_status(purge, _REWRITING if found.records else _REMOVING_HISTORY)
+        self._hold_awaited_content(purge, found.past)
         for batch in batched(found.past, _BATCH):
             self._repository.remove_tombstones(batch).result()
         for keys in batched(found.deleted, _BATCH):
@@ -230,23 +242,33 @@ class PurgeWorker:
                     self._repository, record, purge.path, purge.seen, applies, purge.current
                 )
 
+    def _hold_awaited_content(self, purge: Purge, past: Sequence[KeyedEntry]) -> None:
+        """Keep the content of the history records that a member has not acknowledged."""
+        awaited, record = AwaitedHistory(self._repository), HELD_CONTENT.at(purge.id)
+        held = {
+            key: [one.content for one in entry.versions if one.is_file]
+            for key, entry in past
+            if any(one.is_file for one in entry.versions) and _is_awaited(awaited, key, entry)
+        }
+        if held:
+            record.write(self._repository, (record.read(self._repository) or {}) | held)
+
+    def _still_holds_content(self, purge: Purge) -> bool:
+        """Release the content of a purge that all members have acknowledged, or return True."""
+        record = HELD_CONTENT.at(purge.id)
+        held = record.read(self._repository)
+        if held is None:
+            return False
+        awaited, written = AwaitedHistory(self._repository), Entry((purge.written,))
+        if any(awaited.includes(key, written, written_ms=0) for key in held):
+            return True
+        record.remove(self._repository)
+        return False
+
     def _collect_garbage(self, due: Sequence[Purge]) -> bool:
         """Remove the content of purged files; return False if some must remain for now."""
         if not due:
             return True
-        if self._repository.placement.is_limited:
-            # Chunks that only recently became garbage on this node still count as touched.
-            before = self._wall.now_ms() - GRACE_MS
-            deferred = [
-                purge
-                for purge in due
-                if purge.remaining_work.get(self._node) != BYTES_DEFERRED
-                or purge.reported_ms[self._node] >= before
-            ]
-            for purge in deferred:
-                self._report_status(purge, BYTES_DEFERRED)
-            if deferred:
-                return False
         for purge in due:
             # This is also the first commit that needs none of the tree nodes with the purged
             # hashes.
@@ -260,7 +282,8 @@ class PurgeWorker:
         if held_back is None:
             self._clear_copies()
         for purge in due:
-            report_purge_status(self._repository, purge, held_back or "")
+            left = BYTES_DEFERRED if HELD_CONTENT.at(purge.id).read(self._repository) else ""
+            report_purge_status(self._repository, purge, held_back or left)
         if held_back is not None:
             raise UnavailableError(held_back)
         return True
@@ -268,3 +291,13 @@ class PurgeWorker:
     def _report_status(self, purge: Purge, left: str) -> None:
         if purge.remaining_work.get(self._node) != left:
             report_purge_status(self._repository, purge, left)
+
+
+def _is_awaited(awaited: AwaitedHistory, key: bytes, record: Entry) -> bool:
+    """Whether a member may not know yet that the version in a history record has ended."""
+    past = parse(key, encode_entry(record)) if key.startswith(REPLACED) else None
+    if past is None:
+        return awaited.includes(key, record)
+    # The record of a deleted file may be much newer than the deletion.
+    ending = Entry((past.version,)) if past.end == "deleted" else record
+    return awaited.includes(key, ending, past.arrived_ms)

@@ -186,7 +186,11 @@ class Members:
     def acks(self, view: View) -> dict[int, Ack]:
         """Return the acknowledgement of each node in a view, by node id."""
         acks = read_node_records(self._repository, view, ACKS, Ack)
-        return {node: ack for node, ack in acks.items() if is_valid_knowledge(ack.vector)}
+        return {
+            node: ack
+            for node, ack in acks.items()
+            if all(map(is_valid_knowledge, (ack.vector, ack.offered, ack.wanted)))
+        }
 
     def acknowledge(self, ack: Ack) -> None:
         """Publish this node's acknowledgement to all members; durable on return."""

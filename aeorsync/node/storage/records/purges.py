@@ -87,7 +87,6 @@ class Purge(msgspec.Struct, frozen=True):
     # The remaining work by node id; empty if the node is done. Nodes that have not reported are
     # absent.
     remaining_work: Mapping[int, str]
-    reported_ms: Mapping[int, int]  # report time by node id, in ms since the Unix epoch
     current: PreservedVersions = None
 
 
@@ -141,7 +140,6 @@ def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
     """Return all purges that are readable on this node, newest first."""
     records: list[tuple[str, TreePath, Vector, PreservedVersions, Version]] = []
     remaining_work: dict[str, dict[int, str]] = {}
-    reported_ms: dict[str, dict[int, int]] = {}
     own = _OWN_STATUS_VERSIONS.all(repository)
     for key, entry in view.walk(PURGES, system=True):
         version = decode_winner(entry)
@@ -159,17 +157,8 @@ def read_purges(repository: PlainRepository, view: View) -> list[Purge]:
                 if int(node) == view.head.node and own.get(purge_id) != version.id:
                     text = _RESTORED_STATUS
                 remaining_work.setdefault(purge_id, {})[int(node)] = text
-                reported_ms.setdefault(purge_id, {})[int(node)] = version.updated
     found = [
-        Purge(
-            one,
-            path,
-            dict(seen),
-            version,
-            remaining_work.get(one, {}),
-            reported_ms.get(one, {}),
-            current,
-        )
+        Purge(one, path, dict(seen), version, remaining_work.get(one, {}), current)
         for one, path, seen, current, version in records
     ]
     return sorted(found, key=lambda one: (-one.written.stamp, one.id))
