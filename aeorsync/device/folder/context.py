@@ -286,13 +286,17 @@ class PassContext(msgspec.Struct):
         """Have a later pass check a path again."""
         self.remaining.retry_paths.add(path)
 
-    def report_problem(self, path: str, reason: ProblemReason, message: str) -> None:
-        """Report a path that could not be synced."""
+    def report_problem(
+        self, path: str, reason: ProblemReason, message: str, *, is_symptom: bool = False
+    ) -> None:
+        """Report a path that could not be synced.
+
+        The new problem replaces an earlier one, unless that explains it. Any problem explains one
+        that ``is_symptom``, and a failed read explains a directory that is not empty.
+        """
         problem, before = Problem(path, reason, message), self.stats.problems.get(path)
-        if (
-            reason is ProblemReason.NOT_EMPTY
-            and before is not None
-            and before.why in _READ_FAILURES
+        if before is not None and (
+            is_symptom or (reason is ProblemReason.NOT_EMPTY and before.why in _READ_FAILURES)
         ):
             return
         if len(self.stats.problems) < self.stats.max_problems and before != problem:

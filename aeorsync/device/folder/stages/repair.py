@@ -73,11 +73,10 @@ def _report_failure(context: PassContext, path: str, error: AeorError) -> None:
     """Report why a file could not be sent. An error that may pass ends the pass instead."""
     if error.retry and not isinstance(error, DiskError | DiskFullError | StaleError):
         raise error
-    if isinstance(error, StaleError) and path in context.stats.problems:
-        return  # that problem says why the file differs, for example because of disk damage
     reason = "this login may not upload it" if isinstance(error, DeniedError) else error.message
     text = f"the server has lost a part of it. Keep this copy, which could not be sent: {reason}"
-    context.report_problem(path, ProblemReason.REFUSED, text)
+    differs = isinstance(error, StaleError)  # for example because of disk damage
+    context.report_problem(path, ProblemReason.REFUSED, text, is_symptom=differs)
 
 
 async def _send_versions(pair: SyncPair, context: PassContext, path: str) -> bytes:
