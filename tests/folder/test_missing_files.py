@@ -3,10 +3,12 @@
 import asyncio
 import os
 import shutil
+import sqlite3
 import time
 from collections.abc import Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing
 from pathlib import Path
+from typing import Any
 from unittest.mock import patch
 
 import pytest
@@ -14,13 +16,15 @@ from msgspec.structs import replace
 
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import parse
+from aeorsync.device.folder.context import PassContext
+from aeorsync.device.folder.disk import generation
 from aeorsync.device.folder.disk.root import RootGoneError
 from aeorsync.device.folder.guard.deletion_guard import DeletionGuard
 from aeorsync.device.folder.ledger.ledger import Ledger
-from aeorsync.device.folder.local_checks import state_reset
 from aeorsync.device.folder.model.events import ProblemReason
 from aeorsync.device.folder.model.local import TIMESTAMP_RESOLUTION_NS
 from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.stages.collect import ChangeCollector
 from aeorsync.errors import UnavailableError
 from aeorsync.node.storage.maintenance.collector import GarbageCollector
 from aeorsync.system import files
@@ -127,12 +131,64 @@ def test_a_rollback_is_noticed_seconds_after_the_snapshot(
     if client == "keeps running":
         with pytest.raises(RootGoneError, match="rolled back"):  # the service then opens it again
             loop.run(folder.run_once())
-        loop.run(session.aclose())
-    else:
-        with patch.object(state_reset, "increment_generation"):  # a killed client writes nothing
-            loop.run(session.aclose())
+    loop.run(session.aclose())  # like a kill, this does not increment the generation
     sync(a, b, a)
     assert a.texts == b.texts == {"old": "old 2", "first": "first", "new": "new"}
+
+
+@pytest.mark.parametrize("step", ["download", "upload", "move", "conflict"])
+def test_a_rollback_is_noticed_after_a_kill_in_the_middle_of_a_pass(
+    a: Person, b: Person, tmp_path: Path, step: str
+) -> None:
+    create_and_sync(a, b, "old", "kept")
+    editor = a if step == "upload" else b
+    if step == "conflict":
+        a.write("old", "by a")
+        a.sync()
+    shutil.copytree(a.path, tmp_path / "snapshot")
+    if step == "move":
+        b.move("old", "moved")
+    else:
+        editor.write("old", "old 2")
+        editor.write("new", "new")
+    b.sync()
+    expected, killed = editor.all_contents, tmp_path / "ledger at the kill"
+
+    def kill(*_: object, **__: object) -> None:
+        with closing(sqlite3.connect(a.ledger)) as now, closing(sqlite3.connect(killed)) as kept:
+            now.backup(kept)
+        raise UnavailableError("killed")
+
+    # The upload has reached the server, but its response is not recorded.
+    last = (PassContext, "record_commit") if step == "upload" else (DeletionGuard, "finish")
+    with patch.object(*last, kill), pytest.raises(UnavailableError):
+        a.sync()
+    a.ledger.write_bytes(killed.read_bytes())
+
+    restore_snapshot(tmp_path / "snapshot", a)
+    sync(a, b, a)
+    assert b.all_contents == expected
+    assert ("old" in b.names) is (step != "move")
+
+
+def test_a_rollback_during_a_pass_stops_its_uploads(a: Person, b: Person, tmp_path: Path) -> None:
+    create_and_sync(a, b, "old")
+    shutil.copytree(a.path, tmp_path / "snapshot")
+    b.write("old", "old 2")
+    sync(b, a)
+    scan = ChangeCollector._run_scan
+
+    def roll_back_and_scan(*arguments: Any) -> object:
+        restore_snapshot(tmp_path / "snapshot", a)
+        return scan(*arguments)
+
+    with (
+        patch.object(ChangeCollector, "_run_scan", roll_back_and_scan),
+        pytest.raises(RootGoneError, match="rolled back"),
+    ):
+        a.sync()
+    sync(a, b)
+    assert a.texts == b.texts == {"old": "old 2"}
 
 
 def test_a_ledger_restored_from_backup_restores_and_deletes_nothing(a: Person, b: Person) -> None:
@@ -264,7 +320,7 @@ def test_a_disk_syncs_on_two_computers_when_one_mounts_it_over_nfs(
         upload_versions(b, f"after {number}")
         with (
             patch.object(mounts, "file_system_type", lambda _: "nfs4"),
-            patch.object(state_reset, "_GENERATION_ATTRIBUTE_PREFIX", "user.unseen."),
+            patch.object(generation, "_ATTRIBUTE_PREFIX", "user.unseen."),
         ):
             at_work.sync()
         assert [text for name, text in a.texts.items() if name[0] != "."] == [f"after {number}"]

@@ -34,7 +34,6 @@ from aeorsync.device.folder.disk.file_content import read_files, read_hash_or_ta
 from aeorsync.device.folder.disk.root import ParentGoneError
 from aeorsync.device.folder.download.large_files import download_and_install
 from aeorsync.device.folder.download.local_writer import LocalWriter
-from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.local_checks.conflict_copies import has_same_kind_and_size, needs_copy
 from aeorsync.device.folder.model import local
 from aeorsync.device.folder.model.events import Conflicted, ProblemReason, Settled, Uploaded
@@ -227,7 +226,7 @@ class _ConflictCopyUpdater:
                 if ledger.synced_state(path) is not None and ledger.pending_at(path) != b"":
                     continue  # the server has an ordinary file with this name
                 if read_hash_or_target(folder, name, fingerprint.kind) == loser.content:
-                    ledger.add_copy(path, loser.to_conflict_copy(self._path, fingerprint))
+                    self._record_copy(path, loser.to_conflict_copy(self._path, fingerprint))
                     ledger.forget([path])
                     return path
         return None
@@ -276,10 +275,14 @@ class _ConflictCopyUpdater:
         await blocking.run(self._context.ledger.add_copy, path, provisional)
         if (installed := await self._download_copy(Download(path, shown, None, None))) is not None:
             copy = loser.to_conflict_copy(self._path, installed.fingerprint)
-            await blocking.run(self._context.ledger.add_copy, path, copy)
+            await blocking.run(self._record_copy, path, copy)
             return path
         await blocking.run(self._context.ledger.drop_copy, path)
         return None
+
+    def _record_copy(self, path: str, copy: ConflictCopy) -> None:
+        with self._context.recording():
+            self._context.ledger.add_copy(path, copy)
 
     async def _download_copy(self, download: Download) -> SyncedState | None:
         if download.remote.kind == Kind.SYMLINK:
@@ -320,7 +323,8 @@ class _ConflictCopyUpdater:
                 self._context.report_problem(path, ProblemReason.DISK, error.message)
                 refused = True
                 continue
-            self._context.ledger.drop_copy(path)
+            with self._context.recording():
+                self._context.ledger.drop_copy(path)
         if changed:
             self._context.remaining.retry_paths.update(changed, (self._path,))
         return not (changed or refused)
@@ -441,19 +445,20 @@ async def _push_copy_edit(context: PassContext, edit: ConflictCopyEdit) -> None:
     copy = ConflictCopy(
         edit.path, edited.version, edited.etag or "", found.content.hash, fingerprint
     )
-    await blocking.run(_record_copy_edit, context.ledger, found.path, copy, resubmitted)
+    await blocking.run(_record_copy_edit, context, found.path, copy, resubmitted)
 
 
 def _record_copy_edit(
-    ledger: Ledger, path: str, copy: ConflictCopy, resubmitted: Sequence[CommittedPath]
+    context: PassContext, path: str, copy: ConflictCopy, resubmitted: Sequence[CommittedPath]
 ) -> None:
     """Record both new versions: either file may change again before the server reports them."""
-    if ledger.pending_at(path):
-        # An ordinary file waits for this name, as after "keep both". Without a version, the copy
-        # is obsolete when this pass updates the conflict, and returns under a new name.
-        ledger.add_copy(path, replace(copy, version=""))
-        return
-    with ledger.transaction():
+    ledger = context.ledger
+    with context.recording():
+        if ledger.pending_at(path):
+            # An ordinary file waits for this name, as after "keep both". Without a version, the
+            # copy is obsolete when this pass updates the conflict, and returns under a new name.
+            ledger.add_copy(path, replace(copy, version=""))
+            return
         ledger.add_copy(path, copy)
         if resubmitted and (winner := ledger.synced_state(copy.path)):
             base, version = resubmitted[0].etag or "", resubmitted[0].version

@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -11,6 +12,7 @@ from msgspec.structs import replace
 from aeorsync.core.private.layout import IGNORE_FILE, SUFFIX
 from aeorsync.core.versions import MAX_SIZE, Kind
 from aeorsync.device.folder.disk import directory_ids, identity
+from aeorsync.device.folder.disk.generation import Generation
 from aeorsync.device.folder.disk.root import SafeRoot
 from aeorsync.device.folder.ledger.items import Identities
 from aeorsync.device.folder.ledger.journal import ChangeKind
@@ -216,6 +218,7 @@ class PassContext(msgspec.Struct):
             that have taken their place are new items.
         replaced_files: See `SyncPair.replaced_files`. None outside of a pass.
         lender: See `SyncPair.lender`.
+        generation: None outside of a pass.
     """
 
     root: SafeRoot
@@ -238,6 +241,7 @@ class PassContext(msgspec.Struct):
     deletion_order: DeletionOrder = msgspec.field(default_factory=DeletionOrder)
     replaced_files: ReplacedFiles | None = None
     lender: Lender | None = None
+    generation: Generation | None = None
 
     @property
     def request_sizer(self) -> RequestSizer:
@@ -258,6 +262,7 @@ class PassContext(msgspec.Struct):
             tries=self.tries,
             missing_directories=self.missing_directories,
             lender=self.lender,
+            generation=self.generation,
         )
 
     def without_progress(self) -> PassContext:
@@ -324,6 +329,12 @@ class PassContext(msgspec.Struct):
             return synced
         return replace(synced, is_racy=True)
 
+    def recording(self, *, durable: bool = True) -> AbstractContextManager[None]:
+        """Return a transaction that records the folder's state (`disk.generation`). Blocking."""
+        if self.generation is None:
+            return self.ledger.transaction(durable=durable)
+        return self.generation.recording(self.scope, durable=durable)
+
     def record_scanned_as_synced(self, states: Mapping[str, SyncedState | None]) -> None:
         """Record paths at which the scan found both sides equal. Blocking."""
         self.record_synced({path: one and self.mark_if_racy(one) for path, one in states.items()})
@@ -354,6 +365,7 @@ class PassContext(msgspec.Struct):
             synced_states_after_commit(sent, reply, self.scope, is_racy=is_racy),
         )
         # If a power failure undoes this, the next pass queries the result of the commit.
+        # The generation was incremented when the commit was logged.
         with self.ledger.transaction(durable=False):
             expected = self._expected_changes(sent, reply, states) if cursor is None else {}
             journal.unreported_changes.update({path: expected.get(path) for path in states})
@@ -417,7 +429,7 @@ class PassContext(msgspec.Struct):
             self._remember_mode if self.root.remembers_modes else self.root.confirm_permissions
         )
         states = {path: one and confirm(path, one) for path, one in states.items()}
-        with self.ledger.transaction(durable=False):
+        with self.recording(durable=False):
             self.stats.synced_paths.update(states)
             for path in self.stats.problems.keys() & states.keys():
                 # The directory may be in sync while the problem concerns its local contents.

@@ -8,6 +8,7 @@ import msgspec
 
 from aeorsync.core.reconcile import Direction
 from aeorsync.device.folder.context import PassStats
+from aeorsync.device.folder.disk.generation import Generation
 from aeorsync.device.folder.disk.root import SafeRoot
 from aeorsync.device.folder.ledger.backlog import Addition, Amount, Backlog
 from aeorsync.device.folder.ledger.ledger import Ledger
@@ -81,12 +82,8 @@ class SyncPair(msgspec.Struct):
         temps_cleaned: Whether the temporary files of earlier runs were cleaned up.
         ledger_checked: Whether this run has discarded the synced state that became unreliable
             since the last run.
-        is_rolled_back: Whether the folder or its ledger was restored to an older state, and the
-            server has not yet been asked which files are outdated.
         may_server_be_joining: Whether the node has yet to confirm that its first sync is over
             (`observe.joining_node`).
-        is_generation_current: Whether nothing was synced since the folder's generation was
-            incremented, and that generation matches the ledger's.
         wide_scan_ns: When the last pass began that scanned everything, or set additions aside.
         tries: For each path, the number of consecutive passes during which it changed.
         problem_paths: Paths that were reported as problems.
@@ -118,15 +115,14 @@ class SyncPair(msgspec.Struct):
     transfers: TransferManager
     save_bases: SaveBases
     backlog: Backlog
+    generation: Generation
     private: PrivateServer | None = None
     private_folders: PrivateFolders = msgspec.field(default_factory=PrivateFolders)
     mount: PassHooks | None = None
     is_watching: bool = False
     temps_cleaned: bool = False
     ledger_checked: bool = False
-    is_rolled_back: bool = False
     may_server_be_joining: bool = False
-    is_generation_current: bool = True
     wide_scan_ns: int = 0
     tries: dict[str, int] = {}
     problem_paths: set[str] = set()

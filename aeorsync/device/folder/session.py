@@ -26,6 +26,7 @@ from aeorsync.core.chunks.chunking import PLAIN
 from aeorsync.core.hashing import short_hash
 from aeorsync.device.folder.context import MAX_PROBLEMS, MAX_TRIES, PassContext, RemainingWork
 from aeorsync.device.folder.disk import identity, names
+from aeorsync.device.folder.disk.generation import Generation
 from aeorsync.device.folder.disk.root import DiskClock, SafeRoot
 from aeorsync.device.folder.guard.holds import MassDeletionError
 from aeorsync.device.folder.ledger.backlog import Backlog
@@ -34,9 +35,7 @@ from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.ledger.lock import FolderLock, PairLock, lock_path
 from aeorsync.device.folder.ledger.registry import FolderRecord
 from aeorsync.device.folder.lending.switch import read_request_id
-from aeorsync.device.folder.local_checks import state_reset
 from aeorsync.device.folder.local_checks.private_folders import PrivateFolders
-from aeorsync.device.folder.local_checks.state_reset import generation_key
 from aeorsync.device.folder.model.events import (
     Downloaded,
     Event,
@@ -495,11 +494,7 @@ class FolderSync:
             sync_pass = SyncPass(
                 self._open_pair, scan_scope, report, run.stats, run.urgent_changes
             )
-            try:
-                remaining = await sync_pass.run()
-            except BaseException:  # it may have synced some paths, and has no outcome
-                await blocking.run_shielded(self._record_generation, run)
-                raise
+            remaining = await sync_pass.run()
         run.needs_full_pass = remaining.needs_full_pass
         return remaining
 
@@ -533,7 +528,6 @@ class FolderSync:
 
     def _record_outcome(self, run: SyncRun) -> Outcome:
         pair, stats = self._open_pair, run.stats
-        self._record_generation(run)
         seconds = self._clock.monotonic() - min(run.began, stats.transfers_began)
         outcome = stats.to_outcome(seconds, len(pair.ledger.journal.conflicts))
         if self.options.dry_run:
@@ -578,25 +572,6 @@ class FolderSync:
                 if self._has_synced_since_full_pass:
                     journal.last_full_pass_ms = self._full_pass_ms
                     self._has_synced_since_full_pass, self._full_pass_ms = False, 0
-
-    def _record_generation(self, run: SyncRun) -> None:
-        if run.stats.has_synced:
-            self._open_pair.is_generation_current = False
-        self._increment_generation()
-
-    def _increment_generation(self) -> None:
-        """Increment the generation of the folder and its ledger if anything was synced. Blocking.
-
-        Without this, the next run could mistake an older state of either one for the current
-        state. After a rollback, the two stay different until a pass has compared both sides.
-        """
-        pair = self._open_pair
-        if pair.is_generation_current or pair.is_rolled_back or self.options.dry_run:
-            return
-        if key := generation_key(pair.ledger, pair.scope):
-            with suppress(AeorError, OSError):
-                state_reset.increment_generation(pair.root, pair.ledger, key)
-                pair.is_generation_current = True
 
     # Opening
 
@@ -670,6 +645,7 @@ class FolderSync:
                 root, ledger, clock, None if self._on_demand is None else self._on_demand.reads
             ),
             backlog=Backlog(ledger),
+            generation=Generation(root, ledger, is_dry=self.options.dry_run),
             waiting_deletions=ledger.journal.waiting_deletions or [],
             private=self._private,
             private_folders=self._private_folders,
@@ -684,7 +660,6 @@ class FolderSync:
                 if not self.options.dry_run:
                     self._pair.save_bases.close()
                 self._pair.backlog.clear()
-                self._increment_generation()
                 if self._full_pass_ms:
                     with suppress(AeorError):  # with an older time, a fresh start deletes less
                         self._pair.ledger.journal.last_full_pass_ms = self._full_pass_ms

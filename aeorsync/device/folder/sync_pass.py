@@ -100,6 +100,7 @@ class SyncPass:
             pair.tries,
             save_bases=pair.save_bases,
             lender=pair.lender,
+            generation=pair.generation,
         )
         self._ledger = pair.ledger
         self._options = pair.options

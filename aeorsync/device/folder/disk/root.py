@@ -280,6 +280,10 @@ class SafeRoot:
         with handle:
             yield Directory(self.settings, handle, path)
 
+    def borrow_top(self) -> Directory:
+        """Return the folder itself without a descriptor of its own. It must not be listed."""
+        return Directory(self.settings, self._handle, "")
+
     @contextmanager
     def open_parent(self, path: str) -> Iterator[tuple[Directory, str]]:
         """Hold a path's parent directory open, and yield it with the path's name.

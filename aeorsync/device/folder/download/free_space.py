@@ -25,10 +25,11 @@ from aeorsync.device.folder import resend
 from aeorsync.device.folder.chunks import split_chunk_ids
 from aeorsync.device.folder.disk import file_content, identity
 from aeorsync.device.folder.disk.directory import Directory
+from aeorsync.device.folder.disk.generation import Generation, RelativeAge
 from aeorsync.device.folder.disk.root import SafeRoot, translate_disk_errors
 from aeorsync.device.folder.disk.temp_cleanup import clean_temp_files
 from aeorsync.device.folder.ledger.ledger import Ledger
-from aeorsync.device.folder.local_checks import new_patterns, state_reset
+from aeorsync.device.folder.local_checks import new_patterns
 from aeorsync.device.folder.model import local, remote
 from aeorsync.device.folder.model.local import SyncedState
 from aeorsync.device.folder.model.options import Options
@@ -164,12 +165,9 @@ class SpaceFreer:
         root, ledger = self._root, self._ledger
         new_patterns.forget_left_out(ledger, self._options.include, self._options.exclude)
         # So that a ledger restored from before this moment is recognized as outdated.
-        key = state_reset.generation_key(ledger, self._scope)
-        if (
-            key
-            and state_reset.compare_generations(root, ledger, key) is state_reset.RelativeAge.SAME
-        ):
-            state_reset.increment_generation(root, ledger, key)
+        generation = Generation(root, ledger)
+        if generation.compare(self._scope) is RelativeAge.SAME:
+            generation.increment(self._scope)
 
     def _is_excluded(self, path: str, *, is_folder: bool) -> bool:
         return self._matches(path, is_folder) and not self._is_system_file(path, is_folder)

@@ -472,7 +472,7 @@ class _Pull:
 
     def _record_in_ledger(self, downloads: list[Download], updates: StateUpdates) -> None:
         journal, paths = self._context.ledger.journal, paths_of(downloads)
-        with self._context.ledger.transaction():
+        with self._context.recording():
             self._context.record_synced(updates)
             unrecorded_installs(journal).remove(paths)
             # Keep the log entry of a file that was replaced immediately, so its state is dropped.

@@ -80,10 +80,10 @@ def _rename(context: PassContext, old: str, new: str, kind: Kind) -> bool:
         if not folder.change_spelling(local.name(old), name):
             return False
         folder.sync()
-    if kind is Kind.DIRECTORY:
-        _move_directory_records(context.ledger, old, new)
-    else:
-        _move_file_record(context.ledger, old, new)
+    move_records = _move_directory_records if kind is Kind.DIRECTORY else _move_file_record
+    with context.recording():
+        move_records(context.ledger, old, new)
+    if kind is not Kind.DIRECTORY:
         context.stats.moved += 1
         context.report(Moved(old, new, Side.LOCAL))
     return True

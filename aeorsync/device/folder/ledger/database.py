@@ -202,6 +202,11 @@ class LedgerFile:
         )
 
     @property
+    def is_in_transaction(self) -> bool:
+        """Whether the caller, who holds the `lock`, is inside a `transaction`."""
+        return self._db.in_transaction
+
+    @property
     def is_private(self) -> bool:
         """Whether it is the ledger of a private folder."""
         return self._read_format()[0]

@@ -494,7 +494,7 @@ class Journal:
     folder_id = NamedRecord("folder id", TEXT_CODEC)
     """The id in the folder; ledgers from before the ids have only `root`."""
     generation = NamedRecord("generation", TEXT_CODEC)
-    """Key, generation, and the next one while it is written (`local_checks.state_reset`)."""
+    """Key, generation, and the next one while it is written (`disk.generation`)."""
     tag = NamedRecord("tag", TEXT_CODEC)
     """The tag in the names of this folder's temporary files."""
 

@@ -16,35 +16,19 @@ disk that another computer also syncs. The server recognizes its earlier version
 resolved conflicts. `guard.leftovers` withholds the files that others have deleted, and
 `guard.unsent_deletions` holds those that are missing from a folder that is newer than its ledger.
 
-A rollback is detected by the *generation*. The folder and the ledger both store it, and it is
-incremented in both after every pass that has synced something:
-
-    the folder's generation    meaning
-    -----------------------    -------
-    equals the ledger's        they belong together
-    is higher                  the ledger is older than the folder
-    is lower or missing        the folder is older than the ledger
-
-Each generation is keyed by cluster and remote path, so a folder that is synced with two servers
-has two. If the disk cannot store the generation, a rollback cannot be detected.
+`disk.generation` tells which of the two is older.
 """
 
 from collections.abc import Collection, Container, Iterable, Mapping
-from contextlib import suppress
-from enum import Enum
-from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
 from aeorsync.core.copy_names import looks_like_copy, original_name
-from aeorsync.core.hashing import short_hash
 from aeorsync.core.reconcile import Direction
 from aeorsync.device.folder.context import PassContext
-from aeorsync.device.folder.disk import identity, temp_names
-from aeorsync.device.folder.disk.directory import Directory
 from aeorsync.device.folder.disk.file_content import read_files
-from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.disk.generation import RelativeAge
 from aeorsync.device.folder.ledger import deselected, withheld_paths
 from aeorsync.device.folder.ledger.installs import unrecorded_installs
 from aeorsync.device.folder.ledger.ledger import Ledger
@@ -52,21 +36,9 @@ from aeorsync.device.folder.model import local, remote
 from aeorsync.device.folder.model.events import ProblemReason
 from aeorsync.device.folder.model.local import Content, LocalChange, LocalChanges, SyncedState
 from aeorsync.device.folder.model.options import Options
-from aeorsync.device.folder.model.remote import RemoteScope, RemoteState, RemoteStates, is_file
-from aeorsync.runtime import blocking, randomness
+from aeorsync.device.folder.model.remote import RemoteState, RemoteStates, is_file
+from aeorsync.runtime import blocking
 from aeorsync.wire import limits
-
-_GENERATION_ATTRIBUTE_PREFIX: Final = "user.aeorsync.generation."
-_GENERATION_FILE_PREFIX: Final = f"{temp_names.PREFIX}generation-"
-_MAX_GENERATION_BYTES: Final = 64
-
-
-class RelativeAge(Enum):
-    """The age of the folder relative to its ledger."""
-
-    SAME = "of the same moment"
-    LEDGER_OLDER = "the records are older than the folder"
-    FOLDER_OLDER = "the folder is older than its records"
 
 
 class ResetReasons(msgspec.Struct, frozen=True):
@@ -87,12 +59,6 @@ class ResetReasons(msgspec.Struct, frozen=True):
     def is_needed(self) -> bool:
         """Whether any state must be discarded."""
         return self != ResetReasons()
-
-
-def generation_key(ledger: Ledger, scope: RemoteScope) -> str:
-    """Return the key of the folder's generation, or "" if the cluster is unnamed."""
-    cluster = ledger.journal.cluster
-    return short_hash(f"{cluster}\0{scope.prefix}", 16) if cluster else ""
 
 
 def find_reset_reasons(ledger: Ledger, options: Options, age: RelativeAge) -> ResetReasons:
@@ -418,81 +384,3 @@ def unversioned_state(found: LocalChange, content: Content) -> SyncedState:
     return SyncedState(
         found.fingerprint, found.mtime_ns, content.hash, content.chunks, is_racy=found.is_racy
     )
-
-
-def compare_generations(root: SafeRoot, ledger: Ledger, key: str) -> RelativeAge:
-    """Compare the generation of a folder with that of its ledger. Blocking."""
-    name, *known = (ledger.journal.generation or "").split(" ")
-    if name != key:
-        return RelativeAge.SAME  # nothing was synced since generations exist
-    with root.open_directory() as top:
-        found = _read_generation(top.handle, key)
-        attribute = identity.read_attribute(top.handle, _GENERATION_ATTRIBUTE_PREFIX + key)
-    if found in known:
-        return RelativeAge.SAME
-    # A client that sees the disk as a network share has counted separately.
-    is_later = attribute in known or _generation_number(found) > _generation_number(known[-1])
-    return RelativeAge.LEDGER_OLDER if is_later else RelativeAge.FOLDER_OLDER
-
-
-def has_earlier_generation(root: SafeRoot, ledger: Ledger, key: str) -> bool:
-    """Whether a folder shows a lower generation than its ledger. Blocking.
-
-    This is the test for a folder that is being synced. Its generation may be unreadable for a
-    moment, or be raised by another computer that syncs the same network share.
-    """
-    name, *known = (ledger.journal.generation or "").split(" ")
-    if not key or name != key:
-        return False
-    with root.open_directory() as top:
-        found = _read_generation(top.handle, key)
-    return 0 < _generation_number(found) < _generation_number(known[0])
-
-
-def increment_generation(root: SafeRoot, ledger: Ledger, key: str) -> None:
-    """Increment the generation of the folder and its ledger. Blocking."""
-    name, *known = (ledger.journal.generation or "").split(" ")
-    last = known[-1] if name == key else ""
-    with root.open_directory() as top:
-        count = (
-            max(_generation_number(last), _generation_number(_read_generation(top.handle, key)))
-            + 1
-        )
-        following = f"{count}-{randomness.token_hex(4)}"
-        # After a crash between the two writes, both generations are accepted.
-        ledger.journal.generation = f"{key} {last} {following}" if last else None
-        is_written = _write_generation(top, key, following)
-    with ledger.transaction(durable=False):  # a power failure is such a crash
-        ledger.journal.generation = f"{key} {following}" if is_written else None
-
-
-def _generation_number(generation: str) -> int:
-    number = generation.partition("-")[0]
-    return int(number) if number.isdecimal() else 0
-
-
-def _read_generation(folder: int, key: str) -> str:
-    """Return the generation stored in an open folder, or an empty string.
-
-    One machine may access a Linux disk directly while another sees it as a share without extended
-    attributes. If the generation file exists, it therefore applies to both.
-    """
-    return _read_generation_file(folder, key) or identity.read_attribute(
-        folder, _GENERATION_ATTRIBUTE_PREFIX + key
-    )
-
-
-def _read_generation_file(folder: int, key: str) -> str:
-    return identity.read_file(folder, _GENERATION_FILE_PREFIX + key, _MAX_GENERATION_BYTES).strip()
-
-
-def _write_generation(top: Directory, key: str, generation: str) -> bool:
-    """Store the generation like `identity` stores the ID. Return False if that fails."""
-    with suppress(OSError):
-        has_file = bool(_read_generation_file(top.handle, key))
-        if has_file or not identity.write_attribute(
-            top, _GENERATION_ATTRIBUTE_PREFIX + key, generation
-        ):
-            identity.write_file(top, _GENERATION_FILE_PREFIX + key, generation, replaces=True)
-        top.sync()
-    return _read_generation(top.handle, key) == generation

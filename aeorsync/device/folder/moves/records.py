@@ -81,7 +81,7 @@ async def move_records(
 
     def plan_and_write() -> list[str]:
         # A mount writes on another connection, so the plan is made in the transaction too.
-        with context.ledger.transaction():
+        with context.recording():
             _write(context, move, _plan(context, move, statuses, new_identities))
             finish()
         return [file.path for file in move.files if file.path != file.target]

@@ -13,7 +13,7 @@ from aeorsync.device.folder.context import PassContext
 from aeorsync.device.folder.disk.file_content import read_files, read_modes
 from aeorsync.device.folder.local_checks.exclusions import exclude_key_files
 from aeorsync.device.folder.model.events import Uploaded
-from aeorsync.device.folder.model.local import LocalChange
+from aeorsync.device.folder.model.local import LocalChange, SyncedState
 from aeorsync.device.folder.model.steps import Upload
 from aeorsync.device.folder.upload.batch import CommitBatch, make_commit_file, sent_changes
 from aeorsync.device.folder.upload.large_files import upload_missing_chunks
@@ -78,7 +78,12 @@ async def _commit(context: PassContext, upload: Upload, target: str) -> None:
     batch = CommitBatch(uploads=[upload])
     for sent, stored in zip(sent_changes(batch), reply.files, strict=False):
         if synced := sent.to_synced_state(stored.etag or "", stored.version):
-            await blocking.run(context.ledger.record_synced, [(upload.path, synced)])
+            await blocking.run(_record, context, upload.path, synced)
     context.remaining.has_remote_changes = True
     context.stats.uploaded += 1
     context.report(Uploaded(target, upload.fingerprint.size, is_new=False))
+
+
+def _record(context: PassContext, path: str, synced: SyncedState) -> None:
+    with context.recording():
+        context.ledger.record_synced([(path, synced)])

@@ -64,7 +64,8 @@ def log_commit(context: PassContext, sent: list[SentChange]) -> str:
     """
     context.stats.commits += 1
     op = f"{context.began_ns:016x}{context.stats.commits:06x}{randomness.token_hex(8)}"
-    context.ledger.journal.unconfirmed_commits.update({op: sent})
+    with context.recording():
+        context.ledger.journal.unconfirmed_commits.update({op: sent})
     return op
 
 

@@ -31,7 +31,7 @@ def apply_online_steps(context: PassContext, on_demand: MountBridge, plan: Plan)
     """Apply the table above to a plan, and return the events to report. Blocking."""
     if not (plan.has_steps or plan.state_updates):
         return []
-    with context.ledger.transaction(durable=False):
+    with context.recording(durable=False):
         return _OnlineSteps(context, on_demand, plan).apply()
 
 

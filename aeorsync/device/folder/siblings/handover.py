@@ -290,6 +290,6 @@ def _record_states(
             adopted[path] = replace(synced, base=on_server.base, version=on_server.version)
         else:  # without a version, so that the plan applies the remote change
             adopted[path] = replace(synced, base="", version="")
-    with ledger.transaction():
+    with context.recording():
         ledger.record_synced(adopted.items())
         ledger.add_pending(dict.fromkeys(deleted, b""))

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from aeorsync.core.reconcile import Direction
 from aeorsync.device.folder.context import PassContext
-from aeorsync.device.folder.disk.root import RootGoneError
+from aeorsync.device.folder.disk.generation import RelativeAge
 from aeorsync.device.folder.disk.temp_cleanup import (
     clean_temp_files,
     delete_obsolete_partials,
@@ -25,7 +25,6 @@ from aeorsync.device.folder.download.install_log import note_missing_installs
 from aeorsync.device.folder.ledger import backlog
 from aeorsync.device.folder.ledger.exchanges import unfinished_exchanges
 from aeorsync.device.folder.local_checks import exclusions, new_patterns, placeholders, state_reset
-from aeorsync.device.folder.local_checks.state_reset import RelativeAge
 from aeorsync.device.folder.model import local
 from aeorsync.device.folder.model.events import Noted, Problem
 from aeorsync.device.folder.model.local import LocalChange, LocalChanges, SyncedState
@@ -195,7 +194,8 @@ class ChangeCollector:
         # This must follow the cleanup, which identifies temporary files by the synced state.
         downloads = self._unrecorded_downloads
         if downloads:
-            self._ledger.record_synced(downloads.items())
+            with self._context.recording():
+                self._ledger.record_synced(downloads.items())
         if interrupted.forget_replaced(self._ledger, pair.root) or has_cleaned or downloads:
             return self._run_scan()
         return scanned
@@ -263,7 +263,7 @@ class ChangeCollector:
         deselected = selection.later_paths(self._ledger.journal, self._options.exclude)
         self._rules = rules.with_exclusions([*self._exclusions, *deselected])
         if self._pair.ledger_checked:
-            self._require_not_rolled_back()
+            self._pair.generation.require_current(self._pair.scope)
         else:
             if self._options.direction is not Direction.PUSH:
                 self._pair.may_server_be_joining = joining_node.needs_check(self._ledger.journal)
@@ -281,23 +281,9 @@ class ChangeCollector:
         if (announced := self._scan_scope.announced) and self._pair.mount is None:
             self._inline_contents = select_inline_contents(self._pair, announced, self._exclusions)
 
-    def _require_not_rolled_back(self) -> None:
-        """Stop if the folder was rolled back while it was open. Opening it again resets it."""
-        pair = self._pair
-        if pair.is_rolled_back or not pair.is_generation_current:
-            return  # the generations are known to differ
-        key = state_reset.generation_key(pair.ledger, pair.scope)
-        if state_reset.has_earlier_generation(pair.root, pair.ledger, key):
-            pair.is_rolled_back = True
-            raise RootGoneError(
-                f"{pair.root.path} was rolled back to an earlier state. The next sync compares "
-                "both sides again, and downloads the newer versions"
-            )
-
     def _discard_unreliable_state(self) -> None:
         pair, ledger = self._pair, self._ledger
-        key = state_reset.generation_key(ledger, pair.scope)
-        age = state_reset.compare_generations(pair.root, ledger, key) if key else RelativeAge.SAME
+        age = pair.generation.compare(pair.scope)
         needed = state_reset.find_reset_reasons(ledger, self._options, age)
         if needed.is_needed:
             self._rules = replace(
@@ -313,8 +299,8 @@ class ChangeCollector:
             state_reset.discard_unreliable(ledger, needed, local_changes)
             self._problems[:] = problems
         ledger.journal.deletion_flags = state_reset.deletion_flags(self._options)
-        pair.is_rolled_back = age is not RelativeAge.SAME
-        if pair.is_rolled_back:
+        pair.generation.is_rolled_back = age is not RelativeAge.SAME
+        if pair.generation.is_rolled_back:
             text = f"{age.value}: both sides will be compared again"
             self._context.report(Noted("", text))
 

@@ -100,7 +100,7 @@ class FormerStates:
             if not (is_left_out(path, False) or is_within(path, renamed))  # noqa: FBT003
         ]
         # After a rollback, a file that differs from the former version may be older than it.
-        comparable = () if self._pair.is_rolled_back else reselected
+        comparable = () if self._pair.generation.is_rolled_back else reselected
         unchanged_remotely = {
             path: state
             for path in comparable

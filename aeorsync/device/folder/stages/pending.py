@@ -39,7 +39,9 @@ def _read_up_to_limit(
     ledger = pair.ledger
     is_all = scan_scope.paths is None or scan_scope.all_pending
     if not (is_all or ledger.has_pending()):
-        is_unsure = pair.is_rolled_back or changes.remote.unreported_edits or ledger.is_empty()
+        is_unsure = (
+            pair.generation.is_rolled_back or changes.remote.unreported_edits or ledger.is_empty()
+        )
         return [] if is_unsure else None, None
     rows = _rows_in_scope(pair, scan_scope, changes)
     first: PendingChanges = []

@@ -268,7 +268,7 @@ class AdditionSorter:
     def _is_state_reliable(self) -> bool:
         """Whether the ledger describes both sides, and nothing waits for the user. Blocking."""
         pair, journal = self._pair, self._ledger.journal
-        if pair.is_rolled_back or journal.server_in_doubt or journal.remote_root_gone:
+        if pair.generation.is_rolled_back or journal.server_in_doubt or journal.remote_root_gone:
             return False
         if journal.fresh_start is not None and self._scan_scope.paths is not None:
             return False

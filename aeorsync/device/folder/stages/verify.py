@@ -117,7 +117,8 @@ async def _correct_local_changes(
     writes: bool,
 ) -> None:
     """Recognize the local changes that are older than the server's state."""
-    options, is_rolled_back, is_full = pair.options, pair.is_rolled_back, scan_scope.paths is None
+    options, is_full = pair.options, scan_scope.paths is None
+    is_rolled_back = pair.generation.is_rolled_back
     local_changes, pending = verified.local.changes, verified.pending
     if is_rolled_back or options.direction is not Direction.PUSH:
         local_changes, deletions = await state_reset.adopt_outdated_files(
@@ -147,7 +148,7 @@ async def _correct_local_changes(
             context, local_changes, pending, is_rolled_back=is_rolled_back, writes=writes
         )
     if is_rolled_back:
-        pair.is_rolled_back = pair.is_generation_current = False
+        await blocking.run(pair.generation.increment, pair.scope)
     verified.local, verified.pending = LocalScan(local_changes, verified.local.scan), pending
 
 
