@@ -18,15 +18,19 @@ from aeorsync.node.cluster import feed, push
 from aeorsync.node.cluster.peers.records import PeerConnectionStore
 from aeorsync.node.cluster.push import PushReport, run_push
 from aeorsync.node.cluster.push_receiver import PushPolicy
+from aeorsync.node.storage.commit.intent import Intent
 from aeorsync.node.storage.repository import Repository
 from aeorsync.wire import limits
 from tests.api.diff_readers import Operation, operations, perform
 from tests.cluster.pairs import MIB, put_each, versions_in_conflict
 from tests.support.cluster.cycles import context, cycle, put_large, random_bytes, remove
 from tests.support.cluster.peer import FakePeer
+from tests.support.storage.maintenance import FakeDisk
 from tests.support.storage.no_history import keep_no_versions
 from tests.support.storage.repositories import files, get, memory_repository, open_repository, put
 from tests.support.timing.loops import run
+
+ADA, BO = Intent(author=7), Intent(author=8)
 
 
 @pytest.fixture
@@ -68,6 +72,40 @@ def test_push_sends_all_pages_and_the_next_push_needs_one_request(
     report = push_changes(ours, peer)
     assert (report.entries_sent, report.changed) == (0, 0)
     assert (theirs.head.seq, len(peer.requests)) == (seq, asked + 1)
+
+
+@pytest.mark.parametrize("excludes", [None, ("/other/**",)])
+@pytest.mark.parametrize("last_author", [ADA, BO])
+def test_push_delivers_versions_that_another_author_replaced(
+    ours: Repository,
+    theirs: Repository,
+    peer: FakePeer,
+    last_author: Intent,
+    excludes: tuple[str, ...] | None,
+) -> None:
+    push_changes(ours, peer, excludes=excludes)
+    shared = [put(ours, "/shared", b"%d" % at, by=by) for at, by in enumerate((BO, ADA))]
+    put(ours, "/shared", b"last", by=last_author)
+    draft = put(ours, "/own", b"draft", by=ADA)
+    put(ours, "/own", b"final", by=ADA)
+    assert not push_changes(ours, peer, excludes=excludes).is_partial
+    contents = {version.content for version in shared}
+    assert theirs.stored_contents({*contents, draft.content}) == contents
+
+
+@pytest.mark.parametrize("obstacle", ["the sender lacks it", "the disk is nearly full"])
+def test_an_old_version_that_cannot_be_delivered_holds_nothing_up(
+    ours: Repository, theirs: Repository, peer: FakePeer, obstacle: str
+) -> None:
+    old = put(ours, "/shared", b"by Bo", by=BO)
+    put(ours, "/shared", b"by Ada", by=ADA)
+    if obstacle == "the sender lacks it":
+        ours.store.sweep((), [chunk_id(b"by Bo")], 1 << 62)
+    else:
+        theirs.store.disk_space = FakeDisk(size=10**12, free=10**10)
+    assert not push_changes(ours, peer).is_partial
+    assert files(theirs) == {"/shared": b"by Ada"}
+    assert not theirs.stored_contents([old.content])
 
 
 def test_push_report_counts_conflicts_and_does_not_count_folders_as_files(

@@ -98,7 +98,10 @@ class PlacedNode(Node):
         self.placement = repository.placement
         self.holdings = StorageConfirmations(repository, self.links, self.clock)
         self.source = ContentFetcher(repository, self.ways)
-        self.keeper = Rebalancer(self.holdings, self.source, REPLACE_S, lambda: self.fullness)
+        past = history_fetcher.HistoryFetcher(repository, self.source, self.source, lambda: True)
+        self.keeper = Rebalancer(
+            self.holdings, self.source, REPLACE_S, lambda: self.fullness, past
+        )
         self.leaving = make_leaving(self)
         self.collector = GarbageCollector(repository, self.clock)
 

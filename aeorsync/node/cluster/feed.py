@@ -41,6 +41,7 @@ from aeorsync.node.storage.store.base import Change, Head
 from aeorsync.node.storage.tree import move_records
 from aeorsync.node.storage.tree.snapshot_records import (
     HISTORY_PREFIXES,
+    REPLACED,
     is_record_key,
     path_in_fork,
     path_in_purge,
@@ -427,10 +428,16 @@ def entry_frames(items: list[KeyedEntry]) -> list[bytes]:
     return frames
 
 
-def chunks_in_scope(repository: Repository, items: Iterable[KeyedEntry]) -> PackedIds:
+def chunks_in_scope(
+    repository: Repository, items: Iterable[KeyedEntry], *, with_history: bool = False
+) -> PackedIds:
     """Return the ids of all chunks of the files in some entries, with repeats. Blocking."""
-    versions = (version for _, data in items for version in decode_entry(data).versions)
-    files = set(contents_of(versions))
+    files = {
+        version.content
+        for key, data in items
+        for version in decode_entry(data).versions
+        if version.is_live_file or (with_history and version.is_file and key.startswith(REPLACED))
+    }
     ids = (name for content in files for name in file_chunk_ids(repository, content))
     return PackedIds(join_ids(ids))
 

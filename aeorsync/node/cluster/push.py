@@ -227,7 +227,9 @@ class PushCycle:
             if connection.has_local_filter:
                 # A peer may request a chunk of a file that the filters hide from it.
                 if allowed is None:
-                    in_scope = await blocking.run(chunks_in_scope, context.repository, page.items)
+                    in_scope = await blocking.run(
+                        chunks_in_scope, context.repository, page.items, with_history=True
+                    )
                     allowed = await blocking.run(IdIndex, in_scope)
                 missing |= {name for name in wanted if name not in allowed}
                 wanted = [name for name in wanted if name in allowed]

@@ -45,6 +45,7 @@ from aeorsync.node.cluster.pull.plan import (
     exclude_failed_files,
     make_plan,
 )
+from aeorsync.node.cluster.pull.pushed_history import is_history, list_history_chunks
 from aeorsync.node.cluster.push_claims import PushClaims
 from aeorsync.node.storage.maintenance.offered import record_offer
 from aeorsync.node.storage.maintenance.unfinished_downloads import UnfinishedDownload
@@ -112,6 +113,11 @@ class PushReceiver:
             return reply
         plan = await plan_offer(repository, offer, policy)
         complete, lacking = await self._request_or_complete(repository, plan, offer, policy)
+        if not (lacking or policy.pulls_from_peer) and any(map(is_history, complete.new_entries)):
+            old = await blocking.run(
+                list_history_chunks, repository, complete.new_entries, offer.missing
+            )
+            lacking = old[: limits.MAX_MISSING_CHUNKS]
         if lacking:
             self.expect_chunks(offer.header, lacking)
             return replace(reply, lacking=[name.hex() for name in lacking])

@@ -1,5 +1,6 @@
 """`POST /sync/chunks` as clients see it."""
 
+import asyncio
 import time
 from collections.abc import AsyncIterator
 from random import Random
@@ -246,6 +247,29 @@ def test_unreadable_base_is_ignored(held: NodeClient) -> None:
     assert request_chunk(held, NEW[::-1], OLD, token=token) == [], (
         "nor does such a chunk come as a delta"
     )
+
+
+@pytest.mark.parametrize("route", ["/sync/chunks", "/blobs"])
+@pytest.mark.parametrize("was_limited", [False, True])
+def test_a_chunk_that_is_on_its_way_after_a_lifted_limit_is_fetched(
+    call: NodeClient, route: str, *, was_limited: bool
+) -> None:
+    repository, name = call.repository, chunk_id(b"a film")
+    if was_limited:
+        repository.policies.update(parse("/films"), {"copies": 1}).result(30)
+        repository.placement.begin_scan()
+        repository.policies.remove(parse("/films")).result(30)
+
+    async def fetch_chunks(*_: object) -> bool:
+        await asyncio.to_thread(repository.store_bytes, b"a film")
+        return True
+
+    with patch.object(call.here.node.member.content_fetcher, "fetch_chunks", fetch_chunks):
+        if route == "/blobs":
+            is_served = call("GET", f"/blobs/{name.hex()}").content == b"a film"
+        else:
+            is_served = fetch_chunks_framed(call, [name]) == ([(name, b"a film")], [])
+    assert is_served == was_limited
 
 
 def test_many_chunks_that_are_elsewhere_do_not_hold_up_the_node(call: NodeClient) -> None:

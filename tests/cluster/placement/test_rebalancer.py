@@ -2,7 +2,9 @@
 
 from collections import Counter
 from concurrent.futures import Future
+from functools import partial
 from threading import Event
+from unittest.mock import patch
 
 import pytest
 
@@ -21,7 +23,7 @@ from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.snapshots import snapshots
 from tests.support.cluster.placement import Story
 from tests.support.storage.maintenance import FakeDisk
-from tests.support.storage.repositories import memory_repository, put
+from tests.support.storage.repositories import memory_repository, put, put_many
 from tests.support.timing.clock import FakeClock
 from tools.simulation.placed import FOLDER, PlacedNode
 from tools.simulation.steps import STEPS
@@ -122,9 +124,9 @@ async def test_file_that_arrives_without_content_during_a_scan_stays_owed(
 ) -> None:
     placement, set_note, writer = ours.placement, ours.set_record, ours._writer
     ours.policies.update(FOLDER, {"copies": 1}).result(30)
-    keeper = Rebalancer(
-        StorageConfirmations(ours, dict, FakeClock()), ContentFetcher(ours, list), 600
-    )
+    source = ContentFetcher(ours, list)
+    history = fetching.HistoryFetcher(ours, source, source, lambda: True)
+    keeper = Rebalancer(StorageConfirmations(ours, dict, FakeClock()), source, 600, dict, history)
     file = FileState(memory_repository().store_bytes(b"a film"), "")
     is_noted, has_looked, written = Event(), Event(), list[Future[object]]()
 
@@ -243,7 +245,8 @@ async def test_history_counts_as_fetched_only_after_every_version_was_requested(
     monkeypatch.setattr(source, "fetch_files", fetch_files)
     monkeypatch.setattr(content_scan, "LEAVES_PER_STEP", 1)
     monkeypatch.setattr(fetching, "_MAX_VERSIONS_PER_BATCH", 1)
-    fetcher, digest = fetching.HistoryFetcher(ours, source, source), ours.placement.digest
+    fetcher = fetching.HistoryFetcher(ours, source, source, lambda: True)
+    digest = ours.placement.digest
     if obstacle == "the disk is full at first":
         with monkeypatch.context() as patch:
             patch.setattr(ours.store, "disk_space", FakeDisk(size=100_000, free=0))
@@ -256,6 +259,26 @@ async def test_history_counts_as_fetched_only_after_every_version_was_requested(
             await fetcher.fetch_missing(digest)
     assert HISTORY_FETCHED_FOR.read(ours) == digest
     assert Counter(requested) == dict.fromkeys(texts, 1)
+
+
+@pytest.mark.usefixtures("real_time")
+def test_a_resumed_scan_reads_no_tree_node_that_it_has_passed(
+    ours: Repository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ours.policies.update(FOLDER, {"copies": 1}).result(30)
+    for text in (b"first", b"second"):
+        put_many(ours, [f"/d/{number}" for number in range(1500)], text)
+    monkeypatch.setattr(content_scan, "LEAVES_PER_STEP", 1)
+    scan = partial(content_scan.iter_missing_old_versions, ours, everywhere=True)
+    with patch.object(content_scan, "decode_node", wraps=content_scan.decode_node) as read:
+        positions = [position for _, position in scan()]
+        all_reads = read.call_count
+        assert len(positions) > 20
+        for done in (1, len(positions) // 2, len(positions) - 1):
+            read.reset_mock()
+            rest = [position for _, position in scan(below=positions[done - 1])]
+            assert rest == positions[done:]
+            assert read.call_count <= all_reads - done + 1
 
 
 @pytest.mark.parametrize("breaks", [False, True], ids=["as usual", "connections break once"])

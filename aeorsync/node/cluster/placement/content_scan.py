@@ -4,6 +4,7 @@ All trees are scanned: current files, deleted files, snapshots and forks. Each t
 once, however many trees share it.
 """
 
+from bisect import bisect_left
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
@@ -163,16 +164,22 @@ def _iter_entries_below(
 ) -> Iterator[tuple[list[KeyedEntry], ScanPosition]]:
     """Yield the batches of entries below a position, each with its lowest position."""
     for tree, root in reversed(list(enumerate(roots))):
-        for batch in _iter_entry_batches(repository, [root]):
-            entries = [one for one in batch if below is None or (tree, one[0]) < below]
+        if below is not None and tree > below.tree:
+            continue
+        stop = below.key if below is not None and tree == below.tree else None
+        for batch in _iter_entry_batches(repository, [root], stop):
+            entries = [one for one in batch if stop is None or one[0] < stop]
             if entries:
                 yield entries, ScanPosition(tree, min(key for key, _ in entries))
 
 
 def _iter_entry_batches(
-    repository: Repository, waiting: list[bytes]
+    repository: Repository, waiting: list[bytes], stop: bytes | None = None
 ) -> Iterator[list[KeyedEntry]]:
-    """Yield the entries of some trees, `LEAVES_PER_STEP` leaf nodes at a time, last first."""
+    """Yield the entries of some trees, `LEAVES_PER_STEP` leaf nodes at a time, last first.
+
+    Subtrees that begin after the key ``stop`` are not read.
+    """
     seen, leaves, entries = {EMPTY_ROOT}, 0, list[KeyedEntry]()
     while waiting:
         name = waiting.pop()
@@ -184,7 +191,8 @@ def _iter_entry_batches(
         except CorruptError:
             continue
         if node.level:
-            waiting += map(child_id, node.values)
+            count = len(node.keys) if stop is None else bisect_left(node.keys, stop) + 1
+            waiting += map(child_id, node.values[:count])
             continue
         entries += node.pairs()
         leaves += 1

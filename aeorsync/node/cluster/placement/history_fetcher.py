@@ -23,6 +23,7 @@ from aeorsync.node.cluster.content_fetcher import ContentFetcher
 from aeorsync.node.cluster.placement.confirmations import HISTORY_FETCHED_FOR
 from aeorsync.node.cluster.placement.content_scan import ScanPosition, iter_missing_old_versions
 from aeorsync.node.cluster.pull.fetch import group_by_size
+from aeorsync.node.cluster.pull.lookup import RESERVE_DIVISOR
 from aeorsync.node.storage.repository import Repository
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.backoff import backoff
@@ -33,8 +34,6 @@ SCAN_PAUSE_S: Final = 20.0
 """Minimum seconds between two scans, while the placement is unchanged."""
 RETRY_S: Final = 300.0
 """The same, after a scan has found versions that no peer provided."""
-RESERVE_DIVISOR: Final = 10
-"""Optional copies leave the size of the disk divided by this free."""
 _MAX_RETRY_S: Final = 86_400.0
 _IDLE_FACTOR: Final = 100
 """The pause after a scan, as a multiple of its duration."""
@@ -64,7 +63,7 @@ class HistoryFetcher:
         repository: Repository,
         source: ContentFetcher,
         pulled: ContentFetcher,
-        is_quiet: Callable[[], bool] = lambda: True,
+        is_quiet: Callable[[], bool],
     ) -> None:
         """``source`` fetches from all peers, and ``pulled`` from those pulled automatically.
 

@@ -31,8 +31,9 @@ from aeorsync.node.cluster.placement.content_scan import (
     is_stored_locally,
     scan_placement,
 )
-from aeorsync.node.cluster.placement.history_fetcher import RESERVE_DIVISOR, HistoryFetcher
+from aeorsync.node.cluster.placement.history_fetcher import HistoryFetcher
 from aeorsync.node.cluster.pull.fetch import group_by_size
+from aeorsync.node.cluster.pull.lookup import RESERVE_DIVISOR
 from aeorsync.node.storage.records.placement import NodeSpace
 from aeorsync.node.storage.tree.views import is_system_key
 from aeorsync.runtime import blocking
@@ -66,13 +67,12 @@ class Rebalancer:
         holdings: StorageConfirmations,
         source: ContentFetcher,
         replace_after_s: float,
-        fullness: Callable[[], Mapping[int, bool]] = dict,
-        history: HistoryFetcher | None = None,
+        fullness: Callable[[], Mapping[int, bool]],
+        history: HistoryFetcher,
     ) -> None:
         """After ``replace_after_s``, others take over the copies of a missing or full node.
 
         ``fullness`` returns whether each node is full. It omits the nodes that do not report.
-        Without ``history``, all old versions are fetched through ``source``.
         """
         self._repository, self._placement = holdings.repository, holdings.repository.placement
         self._connections = holdings.connections
@@ -81,7 +81,7 @@ class Rebalancer:
         self._replace_after_s = replace_after_s
         self._fullness = fullness
         self._full_since: dict[int, float] = {}
-        self._history_fetcher = history or HistoryFetcher(holdings.repository, source, source)
+        self._history_fetcher = history
         self._reported_digest: str | None = None
         self._checked_failed = self._placement.failed  # the failed nodes that `_moves` is for
         self._last_scan: tuple[int, list[Content]] = (0, [])

@@ -22,6 +22,8 @@ from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.store.disk_space import no_space_message
 from aeorsync.wire.limits import MAX_FILE_CHUNKS
 
+RESERVE_DIVISOR: Final = 10
+"""Optional copies leave the size of the disk divided by this free."""
 # Twice as many as the largest file needs, since a piece has 32 references on average.
 _MAX_PIECES: Final = MAX_FILE_CHUNKS // 16
 _FULL_LOOKUP_INTERVAL_MS: Final = HOUR_MS

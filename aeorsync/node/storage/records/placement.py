@@ -170,9 +170,15 @@ class Placement:
         return self.missing_content_token is not None or is_lifted
 
     @property
+    def _is_catching_up(self) -> bool:
+        """Whether content that a limit has kept from this node may still be on its way."""
+        if self.has_lost_packs or not self.was_ever_limited:
+            return False
+        return self.has_missing_content or self.digest != self.complete_digest
+
+    @property
     def may_lack_chunks(self) -> bool:
-        is_catching_up = self.was_ever_limited and self.has_missing_content
-        return self.is_limited or (is_catching_up and not self.has_lost_packs)
+        return self.is_limited or self._is_catching_up
 
     def may_lack_content(self, key: bytes) -> bool:
         """Whether the content at a tree key can be missing here without having been lost.
@@ -181,10 +187,7 @@ class Placement:
         """
         if self.is_limited_at(key):
             return True
-        if self.has_lost_packs or not self.was_ever_limited:
-            return False
-        is_catching_up = self.has_missing_content or self.digest != self.complete_digest
-        return is_catching_up and not is_system_key(history_owner_key(key))
+        return self._is_catching_up and not is_system_key(history_owner_key(key))
 
     @property
     def missing_content_token(self) -> bytes | None:
