@@ -10,7 +10,8 @@ import pytest
 from aeorsync.core.auth.api_keys import KeyRule
 from tests.folder.scenarios import Person, PersonFactory, sync
 from tests.support.nodes.hosts import Host, pull
-from tests.support.nodes.processes import NodeProcess
+from tests.support.nodes.idle import await_idle
+from tests.support.nodes.processes import NodeProcess, pair, pause
 from tests.support.private.folders import PrivateFolderSetup
 from tests.support.timing.clock import FastForwardClock
 
@@ -108,6 +109,98 @@ def test_two_nodes_accept_the_changes_while_disconnected(
     assert_settled(new, other, a, b)
     assert a.host.repository.head.root == b.host.repository.head.root
     assert list(a.host.repository.conflicts()) == []
+
+
+@pytest.mark.parametrize(("old", "new"), [(0o644, 0o700), (0o600, 0o755)], ids=oct)
+@ORDERS
+@pytest.mark.parametrize("move", ["file", "directory", "directory and edit"])
+def test_a_chmod_follows_a_move_on_another_node(
+    a, b, hosts: Callable[..., Host], loop: asyncio.Runner, old, new, first, move
+):
+    source, target = ("d/f", "g") if move == "file" else ("d", "e")
+    is_edited = "edit" in move
+    b.host = hosts(2, wall=a.host.wall)
+    a.create_files("d/f", "bystander")
+    (a.path / "d/f").chmod(old)
+    a.sync()
+    loop.run(pull(b.host, a.host))
+    b.sync()
+    moved = "d/f".replace(source, target)
+    (a.path / "d/f").chmod(new)
+    b.move(source, target)
+    sync(a, b) if first == "chmod" else sync(b, a)
+    if is_edited:
+        b.write(moved, "edited")
+        b.sync()
+    for asker, server in [(a.host, b.host), (b.host, a.host)] * 2:
+        loop.run(pull(asker, server))
+    sync(a, b)
+    for who in (a, b):
+        assert who.texts == {"bystander": "bystander", moved: "edited" if is_edited else "d/f"}
+        assert oct((who.path / moved).stat().st_mode & 0o777) == oct(new)
+    assert a.names == b.names
+    assert a.host.repository.head.root == b.host.repository.head.root
+
+
+@ORDERS
+def test_the_clients_combine_what_two_nodes_accept_in_a_private_folder(tmp_path, first):
+    cases = {
+        f"{other} {old:o} {new:o}": (other, old, new)
+        for other in ("edit", "deletion", "chmod", "move")
+        for old, new in [(0o644, 0o700), (0o600, 0o644), (0o755, 0o644)]
+    }
+    with pair(tmp_path) as nodes:
+        diary = PrivateFolderSetup(nodes[0], "/diary", tmp_path)
+        a, b = map(diary.add_device, nodes)
+        for name, (_, old, _) in cases.items():
+            a.write(name, name)
+            (a.path / name).chmod(old)
+        a.write("both edit", "old")
+        a.sync()
+        await_idle(*nodes)
+        b.sync()
+        pause(*nodes, is_paused=True)
+        expected = {}
+        for name, (other, old, new) in cases.items():
+            (a.path / name).chmod(new)
+            if other == "edit":
+                b.write(name, "edited")
+                expected[name] = "edited", oct(new)
+            elif other == "chmod":
+                (b.path / name).chmod(0o640)
+                expected[name] = name, oct(new & 0o750)
+            elif other == "move":  # which leaves no trace that a chmod could follow
+                (b.path / name).rename(b.path / f"{name} moved")
+                expected[f"{name} moved"] = name, oct(old)
+            else:
+                (b.path / name).unlink()
+        a.write("both edit", "by a")
+        b.write("both edit", "by b")
+        sync(a, b) if first == "chmod" else sync(b, a)
+        pause(*nodes, is_paused=False)
+        for who in (a, b, a):
+            await_idle(*nodes)
+            assert not who.sync().problems
+    for who in (a, b):
+        found = {n: (who.read(n), oct((who.path / n).stat().st_mode & 0o777)) for n in who.names}
+        edits = [found.pop(name)[0] for name in who.names if name.startswith("both edit")]
+        assert (found, sorted(edits)) == (expected, ["by a", "by b"])
+
+
+def test_a_deletion_without_the_key_does_not_win_over_a_chmod(tmp_path):
+    with pair(tmp_path) as nodes:
+        diary = PrivateFolderSetup(nodes[0], "/diary", tmp_path)
+        a = diary.add_device()
+        create(a, 0o644)
+        await_idle(*nodes)
+        pause(*nodes, is_paused=True)
+        (a.path / "f").chmod(0o700)
+        a.sync()
+        nodes[1].delete(diary.encrypted_path("f"))
+        pause(*nodes, is_paused=False)
+        await_idle(*nodes)
+        sync(a, a)
+    assert a.read("f") == "f"
 
 
 @pytest.mark.parametrize("new", [0o755, 0o600], ids=oct)

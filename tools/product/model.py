@@ -267,6 +267,7 @@ class Model:
         changed_at: The number of the last step that changed each path on a server.
         modes: For each file whose mode was changed, its content and the mode that all its copies
             must have.
+        saved_over: For each version that a route has saved in place, the content before it.
         renames: The old and new path of each rename that has reached a server, or is about to.
     """
 
@@ -280,6 +281,7 @@ class Model:
     changed_at: dict[str, int] = field(default_factory=dict)
     links: list[PublicLink] = field(default_factory=list)
     modes: dict[str, tuple[str, str]] = field(default_factory=dict)
+    saved_over: dict[Placed, str] = field(default_factory=dict)
     renames: list[tuple[str, str]] = field(default_factory=list)
 
     def observe(self, server: Seen) -> None:
@@ -310,11 +312,21 @@ class Model:
             paths |= {moved(earlier, source, target) for earlier in paths}
         return paths
 
-    def edited(self, version: Placed) -> None:
+    def edited(self, version: Placed, replaced: Collection[str]) -> None:
         """Record an edit, which must not widen the mode of a file after ``chmod 600``."""
         content, path = version
+        if len(replaced) == 1 and content not in replaced:
+            [self.saved_over[version]] = replaced
         if path in self.modes and self.modes[path][1] == "600":
             self.modes[path] = content, "600"
+
+    def is_edit_of(self, version: Placed, content: str) -> bool:
+        """Whether saves in place have led from a content to a version."""
+        earlier = {version[0]}
+        while (before := self.saved_over.get(version)) and before not in earlier:
+            earlier.add(before)
+            version = before, version[1]
+        return content in earlier
 
     def uploaded_again(self, versions: Iterable[Placed]) -> None:
         """A purge does not stop someone from uploading their own copy under another name."""

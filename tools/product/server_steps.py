@@ -63,7 +63,7 @@ def save(
         hidden = {one for one in versions_in(after) if one[0] in unread and one[1] in helpers[:2]}
         require_versions(world, "an unread edit is in a temporary file", hidden, set())
         if not (is_sequence and route.style == "delete-put") and not world.site.is_cut:
-            world.model.edited(written)
+            world.model.edited(written, read)
     # Without a temporary file, a link takes such a save for a new file (people-and-keys.md).
     is_deleted = is_sequence and (
         route.style == "delete-put" if is_done else path not in after.tree

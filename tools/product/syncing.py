@@ -121,7 +121,9 @@ def _judge(
     model = world.model
     new, server_before, disk_before = laptop.unsent, world.trees[laptop.node], laptop.tree()
     model.uploaded_again(laptop.syncable(new))
-    touched = hashes_of(new | {one for one in versions_in(disk_before) if one[1] in laptop.chmods})
+    # A chmod rewrites the sides of a conflict. Otherwise it brings nothing back.
+    rewritten = set(map(original_of, laptop.chmods)).intersection(disk_before.copies)
+    touched = hashes_of(new | {one for one in versions_in(disk_before) if one[1] in rewritten})
     touched |= laptop.chosen
     for source, target in laptop.pending:
         if target is not None:  # the rename takes along what the laptop has not downloaded
@@ -281,7 +283,10 @@ def _require_no_return(world: World, laptop: Laptop, before: Seen, touched: set[
 
 
 def _expect_modes(world: World, laptop: Laptop, disk: Seen) -> None:
-    """Expect each chmod everywhere, unless another change of the file is concurrent with it."""
+    """Expect each chmod everywhere, and ``chmod 600`` also on the edits that it has crossed.
+
+    The model does not know the result of two chmods, or the identity of a file that has moved.
+    """
     model, server = world.model, world.trees[laptop.node]
     others = [path for change in laptop.pending for path in change if path]
     others += [path for _, path in laptop.unsent]
@@ -291,13 +296,25 @@ def _expect_modes(world: World, laptop: Laptop, disk: Seen) -> None:
             model.modes.pop(path, None)
         if path not in laptop.chmods:
             continue
-        is_current = model.is_unchanged_since(path, laptop.synced_at) and not world.site.is_cut
-        if is_alone and is_current and laptop.confirms and path not in server.copies:
-            model.modes[path] = disk.tree[path].content, laptop.chmods[path]
+        is_current = model.is_unchanged_since(path, laptop.synced_at)
+        is_applied = is_current or _restricts_edit(world, laptop, disk, path)
+        is_certain = is_alone and laptop.confirms and not world.site.is_cut
+        if is_applied and is_certain and path not in server.copies:
+            content = (disk if is_current else server).tree[path].content
+            model.modes[path] = content, laptop.chmods[path]
             world.history.add(("modes", path))
             world.cover(laptop.route, [path])
         model.changed_at[path] = world.step_number
     laptop.chmods.clear()
+
+
+def _restricts_edit(world: World, laptop: Laptop, disk: Seen, path: str) -> bool:
+    """Whether ``chmod 600`` meets a server's edit of the same file, which has the usual mode."""
+    ours, theirs = disk.tree.get(path), world.trees[laptop.node].tree.get(path)
+    if laptop.chmods[path] != "600" or not ours or not theirs or ours.content == theirs.content:
+        return False
+    is_edit = world.model.is_edit_of((theirs.content, path), ours.content)
+    return is_edit and world.site.mode_of(laptop.node, path) == "644"
 
 
 def _apply_to_links(world: World, laptop: Laptop, disk: Seen, partly: set[str] | None) -> None:

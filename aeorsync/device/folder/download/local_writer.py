@@ -245,7 +245,7 @@ class LocalWriter:
         def make(folders: OpenDirectories, download: Download) -> StateUpdates:
             folder, name = folders.open_parent(download.path), local.name(download.path)
             if download.fingerprint is not None and not download.fingerprint.is_folder:
-                self._prepare_removal(
+                self._require_unchanged_content(
                     folder, download.path, download.fingerprint, download.local_content
                 )
                 folder.remove(name, download.fingerprint)
@@ -361,7 +361,7 @@ class LocalWriter:
                     self._context.report_problem(step.path, ProblemReason.NOT_EMPTY, text)
                     return {}
             elif folder.fingerprint(name) is not None:
-                self._prepare_removal(folder, step.path, step.fingerprint, step.content)
+                self._require_unchanged_content(folder, step.path, step.fingerprint, step.content)
                 folder.remove(name, step.fingerprint)
             return {step.path: None}
 
@@ -442,7 +442,7 @@ class LocalWriter:
         if download.fingerprint is None:
             return None
         if not download.fingerprint.is_folder:
-            self._prepare_removal(
+            self._require_unchanged_content(
                 folder, download.path, download.fingerprint, download.local_content
             )
             return download.fingerprint
@@ -489,14 +489,6 @@ class LocalWriter:
             raise EntryChangedError(
                 f"{local.printable(path)} was edited during the sync; it is kept"
             )
-
-    def _prepare_removal(
-        self, folder: Directory, path: str, fingerprint: Fingerprint, content: Content | None
-    ) -> None:
-        """Make sure that no content is lost if an entry is replaced or deleted now."""
-        self._require_unchanged_content(folder, path, fingerprint, content)
-        if content is not None and self._context.replaced_files is not None:
-            self._context.replaced_files.keep(folder, local.name(path), fingerprint, path)
 
     def _installed_state(
         self, fingerprint: Fingerprint, download: Download, chunks: bytes

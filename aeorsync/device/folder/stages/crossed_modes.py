@@ -6,19 +6,23 @@
     remote      local       the local file gets the mode, which is recorded as synced
 
 Both sides then agree on the mode, and the edit is transferred as usual, also after a crash. For a
-deletion see `plan.mode_changes`.
+deletion see `plan.mode_changes`. Changes that were both sent are combined by a node, or in a
+private folder by `resolve_private_conflicts`.
 """
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from aeorsync.core.dicts import without_none
+from aeorsync.core.dicts import without_keys, without_none
 from aeorsync.core.modes import merge_restrictions, missing_read_bits
 from aeorsync.device.folder.context import PassContext
 from aeorsync.device.folder.disk.file_content import read_modes
 from aeorsync.device.folder.model import remote
 from aeorsync.device.folder.model.local import Fingerprint, LocalChange, LocalChanges, SyncedState
 from aeorsync.device.folder.model.permissions import Permissions, after_upload, gained_read_bits
-from aeorsync.device.folder.model.remote import PendingChanges, RemoteState
+from aeorsync.device.folder.model.remote import PendingChanges, RemoteState, RemoteStates
 from aeorsync.device.folder.model.waits import subtree_test
 from aeorsync.device.folder.observe.unseen import VersionStatus
 from aeorsync.device.folder.upload.rejections import is_definite_rejection
@@ -26,6 +30,9 @@ from aeorsync.errors import AeorError, PreconditionError
 from aeorsync.runtime import blocking
 from aeorsync.system import files
 from aeorsync.wire.blobs import CommitRequest
+
+if TYPE_CHECKING:
+    from aeorsync.client.private.server import PrivateServer
 
 
 async def apply_crossed_modes(
@@ -55,6 +62,21 @@ async def apply_crossed_modes(
         return changes, pending
     remaining = without_none({**changes, **updated})
     return remaining, [row for row in pending if row[0] in remaining or row[0] not in updated]
+
+
+async def resolve_private_conflicts(
+    context: PassContext, private: PrivateServer, states: RemoteStates
+) -> RemoteStates:
+    """Resolve the conflicts with a chmod, which nodes cannot see. Return the other states."""
+    resolved = set()
+    for path, state in states.items():
+        if state is None or not state.losers:
+            continue
+        with suppress(AeorError):  # without the history, both versions are kept
+            if await private.apply_crossed_mode(context.scope.absolute(path)):
+                resolved.add(path)
+                context.remaining.has_remote_changes = True
+    return without_keys(states, resolved)
 
 
 def _is_same_write(before: Fingerprint, now: Fingerprint) -> bool:

@@ -13,10 +13,12 @@ from aeorsync.device.folder.context import PassContext
 from aeorsync.device.folder.download.local_writer import LocalWriter
 from aeorsync.device.folder.download.pull import pull
 from aeorsync.device.folder.model.local import WHOLE_FOLDER
+from aeorsync.device.folder.model.remote import RemoteStates
 from aeorsync.device.folder.model.steps import ConflictCopyEdit, Plan, paths_of
 from aeorsync.device.folder.model.waits import Step
 from aeorsync.device.folder.pair import SyncPair
 from aeorsync.device.folder.plan import deleted_directories
+from aeorsync.device.folder.stages.crossed_modes import resolve_private_conflicts
 from aeorsync.device.folder.top_directory import create_remote_top
 from aeorsync.device.folder.upload.push import push
 from aeorsync.runtime import blocking
@@ -51,12 +53,11 @@ async def _execute_in_order(pair: SyncPair, context: PassContext, plan: Plan) ->
         deletes = pair.may_upload and pair.options.delete_remote
         await push_copy_edits(context, edits, pushes=pair.may_upload, deletes=deletes)
     if plan.conflict_updates:
-        await update_conflict_copies(
-            context,
-            LocalWriter(context, pair.clock),
-            plan.conflict_updates,
-            pushes=pair.may_upload,
-        )
+        states: RemoteStates = plan.conflict_updates
+        if pair.private is not None and pair.may_upload:
+            states = await resolve_private_conflicts(context, pair.private, states)
+        writer = LocalWriter(context, pair.clock)
+        await update_conflict_copies(context, writer, states, pushes=pair.may_upload)
     if last.downloads or last.local_deletes:
         await pull(context, last, pair.clock)
 
