@@ -33,7 +33,6 @@ from aeorsync.device.folder.model.permissions import remembered
 from aeorsync.device.folder.model.remote import RemoteScope, Server, is_folder
 from aeorsync.device.folder.model.steps import Download, SentChange
 from aeorsync.device.folder.saves.bases import SaveBases
-from aeorsync.device.folder.saves.replaced_files import ReplacedFiles
 from aeorsync.device.folder.transfers import RequestSizer, TransferManager
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply
@@ -216,7 +215,6 @@ class PassContext(msgspec.Struct):
             nothing scans the folder.
         refilled_paths: The paths whose synced files are in another synced folder now. The files
             that have taken their place are new items.
-        replaced_files: See `SyncPair.replaced_files`. None outside of a pass.
         lender: See `SyncPair.lender`.
         generation: None outside of a pass.
     """
@@ -239,7 +237,6 @@ class PassContext(msgspec.Struct):
     missing_directories: frozenset[str] | None = None
     refilled_paths: set[str] = set()
     deletion_order: DeletionOrder = msgspec.field(default_factory=DeletionOrder)
-    replaced_files: ReplacedFiles | None = None
     lender: Lender | None = None
     generation: Generation | None = None
 
