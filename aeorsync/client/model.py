@@ -320,7 +320,8 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True):
         may_omit_deleted: After a dry run, whether the time is so long ago that later deletions in
             the folder may no longer be on record. Nodes before 0.4 do not report it.
         omits_temporary: After a dry run, whether the history of temporary files, such as
-            ``NAME~``, is hidden from the key, so that deleted ones are not restored or listed.
+            ``NAME~``, is hidden from the key, so that deleted ones are not restored.
+        temporary: After a dry run, the first 1000 of those files whose names the key may know.
     """
 
     changed: int
@@ -341,6 +342,7 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True):
     disconnected_peers: list[str] = []
     may_omit_deleted: bool = False
     omits_temporary: bool = False
+    temporary: list[str] = []
 
     @property
     def is_complete(self) -> bool:

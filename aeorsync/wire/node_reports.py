@@ -69,6 +69,7 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         is_full: Whether it has no space for a file that it should store.
         is_rejecting: Whether it rejects changes of a peer.
         is_stuck: Whether it lacks content that belongs on it, and cannot fetch it.
+        is_damaged: Whether it has found the content of a current file damaged.
         is_partial: Whether a filter or a one-way connection keeps some changes from it.
         is_paused: Whether automatic sync is off, or a connection is paused.
         is_replica: Whether it sends no files to other nodes.
@@ -88,6 +89,7 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_full: bool = False
     is_rejecting: bool = False
     is_stuck: bool = False
+    is_damaged: bool = False
     is_partial: bool = False
     is_paused: bool = False
     is_replica: bool = False

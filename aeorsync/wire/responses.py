@@ -48,7 +48,8 @@ class UndeleteResult(msgspec.Struct, frozen=True, kw_only=True):
         taken: The paths that were not restored because a newer entry is in their place.
         private: The existing private folders, in which nothing was restored.
         omits_temporary: Whether the history of temporary files, such as ``NAME~``, is hidden from
-            the key, so that deleted ones in the folder are neither restored nor listed.
+            the key, so that deleted ones in the folder are not restored.
+        temporary: The first 10 000 of those files whose names the key may know.
     """
 
     path: str
@@ -58,6 +59,7 @@ class UndeleteResult(msgspec.Struct, frozen=True, kw_only=True):
     taken: list[str] = []
     private: list[str] = []
     omits_temporary: bool = False
+    temporary: list[str] = []
 
 
 class Difference(msgspec.Struct, frozen=True, kw_only=True):

@@ -373,6 +373,27 @@ def test_bulk_resolve_skips_a_conflict_that_gained_an_unseen_version(
     expect_text(page, containing("Not completed: 1 of 2. Someone else modified the file first"))
 
 
+def test_the_refusal_of_a_damaged_version_is_not_blamed_on_someone_else(
+    page: Page, client: httpx.Client, folder: str, browser_errors: PageErrors
+) -> None:
+    browser_errors.expect("412")
+    create_conflict(client, f"{folder}/a.txt")
+    open_conflicts(page)
+    refusal = {"error": "the version is damaged", "code": "PRECONDITION_FAILED"}
+    page.route(
+        "**/sync/conflicts/**",
+        lambda route: (
+            route.fulfill(status=412, json=refusal)
+            if route.request.method == "POST"
+            else route.fallback()
+        ),
+    )
+    page.get_by_role("checkbox", name="Select all").check()
+    press(page, "Resolve…")
+    page.get_by_role("menuitem", name="Keep the current versions").click()
+    expect_text(page, containing("version is damaged"))
+
+
 def test_right_to_left_override_in_a_file_name_is_masked(
     page: Page, client: httpx.Client, folder: str
 ) -> None:

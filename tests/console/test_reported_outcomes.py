@@ -123,9 +123,9 @@ def test_a_restore_to_before_the_trash_begins_warns_of_missing_files(
     alter_responses(
         page,
         "**/versions/restore/**",
-        lambda body: body.update(may_omit_deleted=True, omits_temporary=True),
+        lambda body: body.update(may_omit_deleted=True, omits_temporary=True, temporary=["/a~"]),
     )
     navigate(page, f"history{folder}?at={then}")
     expect_text(page, containing("deleted files may stay missing"))
-    expect_text(page, containing("temporary files"))
+    expect_text(page, containing("temporary files, such as a~"))
     page.unroute_all(behavior="wait")  # an event may be refreshing the preview

@@ -18,6 +18,7 @@ from aeorsync.device.folder.observe import forgeries
 from aeorsync.errors import AeorError
 from tests.folder.scenarios import NO_DELETE_LIMIT, Person, record_calls
 from tests.support.folders.synced_folders import delete_ledger
+from tests.support.nodes.idle import await_idle
 from tests.support.nodes.processes import NodeProcess
 from tests.support.private.folders import PrivateFolderSetup
 from tests.support.seeded import seeded_bytes
@@ -189,6 +190,39 @@ def test_deleting_a_conflict_copy_waits_until_the_remaining_side_is_repaired(
     assert unreadable_files(node) == []
     assert node.get("/sync/conflicts")["items"] == []
     assert [one.read_bytes() for one in bo.path.glob("plan*")] == [kept]
+
+
+@pytest.mark.parametrize("is_renamed", [False, True])
+def test_a_folder_that_chooses_its_conflict_copy_repairs_that_side(
+    node: NodeProcess, ada: Person, tmp_path: Path, *, is_renamed: bool
+) -> None:
+    bo = Person(tmp_path / "bo", node, "/docs", NO_DELETE_LIMIT)
+    for person in (ada, bo):
+        person.write("plan", seeded_bytes(100_000))
+    for person in (ada, bo, ada):
+        person.sync()
+    (copy,) = ada.path.glob("plan (conflict*")
+    chosen = copy.read_bytes()
+    rot(node.data, chosen)
+    (ada.path / "plan").unlink()
+    if is_renamed:
+        copy.rename(ada.path / "plan")
+    ada.sync()
+    ada.sync()
+    assert node.request("GET", "/files/docs/plan").content == chosen
+    assert [one.read_bytes() for one in ada.path.glob("plan*")] == [chosen]
+
+
+def test_a_picked_side_is_repaired_from_a_peer(node: NodeProcess, tmp_path: Path) -> None:
+    photo = seeded_bytes(100_000)
+    with Client(node.url, node.key) as client, node.start_peer(tmp_path / "peer") as peer:
+        for content in (photo, b"good"):
+            client.put("/photo", content, base="")
+        await_idle(node, peer)
+        rot(node.data, photo)
+        client.resolve("/photo", "loser")
+        peer.stop()
+        assert client.read("/photo") == photo
 
 
 def test_a_folder_that_cannot_send_the_last_good_copy_is_not_in_sync(

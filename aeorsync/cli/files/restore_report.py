@@ -30,6 +30,7 @@ _CHANGE_LABELS: Final = {"older": "reverted", "back": "recovered", "gone": "dele
 _MAX_CHANGES_SHOWN: Final = 10
 NO_VERSION_REASON: Final = "no version from then is kept, or no reachable node has its content"
 NOT_PERMITTED_REASON: Final = "this key may not write there; ask someone who may to restore them"
+TEMPORARY_REASON: Final = "this key may not restore temporary files; ask the folder's owner"
 _TEMPORARY_FILES_TEXT: Final = (
     "this key cannot restore deleted temporary files, such as NAME~ or NAME.bak. If there were "
     "any, ask the folder's owner to restore them"

@@ -15,6 +15,7 @@ from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath, explain_refusal
 from aeorsync.cli.files.restore_report import (
     NO_VERSION_REASON,
+    TEMPORARY_REASON,
     RestoreFailures,
     display_path,
     preview_lines,
@@ -149,6 +150,7 @@ def _collect_failures(plan: RestoreResult) -> RestoreFailures:
     reasons = dict.fromkeys(plan.unknown, NO_VERSION_REASON) | dict.fromkeys(
         plan.blocked, _BLOCKED_REASON
     )
+    reasons |= dict.fromkeys(plan.temporary, TEMPORARY_REASON)
     not_compared = [
         f"the server is not connected to {name}. Changes that only {name} has are not undone; "
         "run this command again after the nodes have synced"

@@ -20,6 +20,7 @@ from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import NotPermittedError, ServerPath, is_folder
 from aeorsync.cli.files.restore_report import (
     NOT_PERMITTED_REASON,
+    TEMPORARY_REASON,
     RestoreFailures,
     display_path,
     suggestion_lines,
@@ -83,6 +84,7 @@ def undelete(where: ServerPath, *, as_json: bool) -> None:
         reasons = dict.fromkeys(done.missing, NO_CONTENT_REASON) | dict.fromkeys(
             done.taken, PATH_TAKEN_REASON
         )
+        reasons |= dict.fromkeys(done.temporary, TEMPORARY_REASON)
         failures = RestoreFailures(
             reasons, private=done.private, omits_temporary=done.omits_temporary
         )
@@ -248,7 +250,7 @@ async def _undelete_emptied_directory(
     if not deleted:
         return _PathStillExists(error)
     paths, missing, taken, changed = list[str](), list[str](), list[str](), 0
-    omits_temporary = False
+    omits_temporary, temporary = False, list[str]()
     for one in outermost_paths(deleted):
         try:
             result = await client.undelete(one, recursive=True)
@@ -262,6 +264,7 @@ async def _undelete_emptied_directory(
         missing += result.missing
         taken += result.taken
         omits_temporary |= result.omits_temporary
+        temporary += result.temporary
     return UndeleteResult(
         path=path,
         changed=changed,
@@ -269,6 +272,7 @@ async def _undelete_emptied_directory(
         missing=missing,
         taken=taken,
         omits_temporary=omits_temporary,
+        temporary=temporary,
     )
 
 

@@ -290,6 +290,8 @@ class Access:
         default=None, compare=False
     )
     is_hidden: Callable[[str], bool] | None = field(default=None, compare=False)
+    # Selects the temporary files that the history includes despite denials. Blocking.
+    shows_temporary: Callable[[TreePath], bool] | None = field(default=None, compare=False)
 
     @classmethod
     def from_rule_lists(cls, layers: Iterable[Sequence[tuple[str, str]]]) -> Access:
@@ -334,6 +336,14 @@ class Access:
         nfc_path = to_nfc(path)
         return any(rule.matches(path, nfc_path) for rule in self._denials())
 
+    def may_deny_inside(self, folder: TreePath) -> bool:
+        """Whether a denial could apply to anything in a folder."""
+        return any(
+            rule.glob.is_negated
+            or are_nested(TreePath(to_nfc(rule.target or ROOT)), TreePath(to_nfc(folder)))
+            for rule in self._denials()
+        )
+
     def _denials(self) -> Iterator[_Rule]:
         for part in self.alternatives:
             for rules in part.layers:
@@ -357,7 +367,8 @@ class Access:
         ``created`` is the state's identity at that path. The rules must allow the path too.
         """
         if self.is_past_denied is not None:
-            if is_temporary(path) and self.has_denials:
+            is_doubtful = is_temporary(path) and self.has_denials
+            if is_doubtful and not (self.shows_temporary and self.shows_temporary(path)):
                 return False  # it may be the backup of a denied file
             if created is not None and self.is_past_denied(path, until_ms, created):
                 return False

@@ -183,6 +183,37 @@ def test_a_key_with_a_denial_is_told_that_temporary_files_are_not_restored(
     assert [one.name for one in limited.list(top)] == ["a.txt"]
 
 
+@pytest.mark.parametrize("to_a_time", [False, True])
+@pytest.mark.parametrize(
+    ("denied", "named"),
+    [
+        ("/**/secret*.dwg", ["a.txt.bak", "b~"]),
+        ("/elsewhere/**", ["a.txt.bak", "b~", "secret.bak", "secret.dwg~", "~WRL0001.tmp"]),
+    ],
+)
+def test_skipped_temporary_files_are_named_unless_a_name_may_stem_from_a_denied_file(
+    aeorsync: Call,
+    client: Client,
+    top: str,
+    monkeypatch: pytest.MonkeyPatch,
+    denied: str,
+    named: list[str],
+    *,
+    to_a_time: bool,
+) -> None:
+    for name in ("a.txt.bak", "b~", "secret.bak", "secret.dwg~", "~WRL0001.tmp"):
+        client.put(f"{top}/{name}", b"a backup")
+    rules = "--rule", f"{denied}=--------", "--rule", "/**=crudlify"
+    key = aeorsync("keys", "create", "limited", *rules).out.splitlines()[0]
+    monkeypatch.setenv("AEORSYNC_KEY", key)
+    options = ("--at", checkpoint_time()) if to_a_time else ()
+    client.delete(top, recursive=True)
+    shown = aeorsync("restore", top, *options, "--json", code=Exit.FAILED).out
+    assert paths_of_rows(json.loads(shown)["not_restored"]) == [f"{top}/{one}" for one in named]
+    assert ("secret" in shown) == ("secret.bak" in named)
+    assert [one.name for one in client.list(top)] == ["a.txt"]
+
+
 def test_a_restore_reads_once_and_may_take_longer_than_a_request(
     aeorsync: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -14,6 +14,7 @@ from tests.support.nodes.idle import await_idle
 from tests.support.nodes.processes import NodeProcess, have_same_tree, mesh, pause, wait_until
 from tests.support.processes.patches import patched
 from tests.support.seeded import seeded_bytes
+from tests.support.storage.rot import rot
 
 SETTLES_SOON = patched(
     "from aeorsync.node.api.attention import cluster_entries; cluster_entries.SETTLE_S = 0.0",
@@ -283,6 +284,27 @@ def test_a_folder_for_a_zone_of_one_node_needs_one_copy(nas, tmp_path):
         expected = "Some files are on only 1 server, as their folder's policy says."
         await_answer(expected + NO_BACKUP, nas, attic)
         assert states(nas) == {"nas": "ok", "attic": "ok"}
+
+
+def test_the_answer_names_damage_that_no_node_can_repair(nas, tmp_path):
+    photo = seeded_bytes(1000)
+    nas.put("/photo", photo)
+    with joined_attic(nas, tmp_path) as attic:
+        await_answer("Every file is on 2 servers." + NO_BACKUP, nas, attic)
+        for node in (nas, attic):
+            rot(node.data, photo)
+        for node in (nas, attic):
+            node.post("/system/repair")
+        cause = "because data is damaged on attic, nas."
+        await_answer(f"1 file (1.0 kB) is confirmed on no server, {cause}{NO_BACKUP}", nas, attic)
+
+
+def test_the_answer_of_a_sole_server_names_damage(nas):
+    photo = seeded_bytes(1000)
+    nas.put("/photo", photo)
+    rot(nas.data, photo)
+    nas.post("/system/repair")
+    await_answer("This is the only server. Some files are damaged." + NO_BACKUP, nas)
 
 
 def test_files_that_went_with_a_removed_node_still_need_attention(nas, tmp_path):

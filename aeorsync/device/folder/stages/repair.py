@@ -36,7 +36,9 @@ _REPAIRED_MESSAGE: Final = "the server had lost a part of it, which was uploaded
 async def repair_server(pair: SyncPair, context: PassContext) -> bool:
     """Send what this folder has of the server's damaged files. Return whether any was repaired."""
     supplied: dict[str, bytes] = {}  # the chunk list of each file whose chunks the server has now
-    for path in await _filter_current(pair, await _list_damaged(pair)):
+    damaged = await _list_damaged(pair)
+    chosen = await blocking.run(_filter_chosen_copies, pair, damaged)
+    for path in sorted({*await _filter_current(pair, damaged), *chosen}):
         try:
             if pair.mount is not None:
                 await blocking.run(pair.mount.make_local_if_cached, context, path)
@@ -67,6 +69,19 @@ async def _filter_current(pair: SyncPair, paths: list[str]) -> list[str]:
     versions = await blocking.run(holds.synced_versions, pair.ledger, pair.scope, paths)
     current = set((await pair.server.version_status(versions)).stands) if versions else set()
     return [path for path in paths if pair.scope.absolute(path) in current]
+
+
+def _filter_chosen_copies(pair: SyncPair, paths: list[str]) -> list[str]:
+    """Return the deleted files whose pending download has the content of a conflict copy."""
+    ledger = pair.ledger
+    return [
+        path
+        for path in paths
+        if (copies := ledger.copies_of(path))
+        and ledger.synced_state(path) is None
+        and (pending := ledger.pending_state(path)) is not None
+        and any(copy.content == pending.content for copy in copies.values())
+    ]
 
 
 def _report_failure(context: PassContext, path: str, error: AeorError) -> None:

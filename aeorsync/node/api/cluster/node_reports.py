@@ -11,6 +11,7 @@ from aeorsync.errors import BadRequestError, DeniedError
 from aeorsync.node.api.cluster.unfinished_transfers import UnfinishedTransfers
 from aeorsync.node.api.request.credentials import caller_node_id
 from aeorsync.node.api.state.copies import CopyCount, counts_copies, view_cluster
+from aeorsync.node.api.state.damaged_files import DamagedFiles
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.api.web.endpoint import Call, Json, Routes, integer_header, json_response
 from aeorsync.node.cluster.connections.peer_connection import PeerConnection
@@ -174,6 +175,7 @@ async def describe_this_node(node: Node) -> NodeReport:
         is_full=not free or moves.lacks_space or _has_skipped_a_file(connections, free),
         is_rejecting=any(one.record.pulls and one.rejections.here for one in connections),
         is_stuck=moves.problem is not None,
+        is_damaged=await _has_damaged_files(node),
         is_partial=any(one.record.is_filtered or not one.record.pulls for one in connections),
         is_paused=not all(
             one.record.enabled and one.context.defaults.auto_sync for one in connections
@@ -184,6 +186,13 @@ async def describe_this_node(node: Node) -> NodeReport:
         backup_at=None if backup is None else backup.last_success_at,
         backup_lacks=0 if backup is None else backup.lacking_files,
         backup_was_receiving=backup is not None and backup.was_receiving,
+    )
+
+
+async def _has_damaged_files(node: Node) -> bool:
+    damage, now_s = node.feature_state(DamagedFiles), node.wall.monotonic()
+    return damage.may_exist(node.repository, now_s) and bool(
+        await blocking.run(damage.find, node.repository, now_s)
     )
 
 

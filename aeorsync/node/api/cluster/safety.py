@@ -64,6 +64,8 @@ async def describe_safety(node: Node) -> SafetyReply:
         state, text = "single", "This is the only server."
         if node.member.peers():
             text = "No other server reports copies of the files."
+        if own.is_damaged:
+            text += " Some files are damaged."
         copies = shortfall = None
     elif own.inventory is None or own_id not in view.compared:
         state, text = "unknown", "This server is still counting its files."

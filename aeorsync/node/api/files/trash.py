@@ -24,6 +24,7 @@ from aeorsync.core.auth.access import Op
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.core.private.layout import is_marker_type
+from aeorsync.core.temporary_names import is_temporary
 from aeorsync.core.versions import Version
 from aeorsync.errors import (
     BadRequestError,
@@ -58,6 +59,7 @@ from aeorsync.node.api.web.endpoint import (
     walk_response,
 )
 from aeorsync.node.api.web.replies import RestoredReply, RestoreRequest
+from aeorsync.node.storage.access.denied_past import with_temporary_names
 from aeorsync.node.storage.changes import operations
 from aeorsync.node.storage.changes.permissions import require_create
 from aeorsync.node.storage.commit.draft import Draft
@@ -309,6 +311,12 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
         if exists:
             raise ConflictError(f"{path} is not deleted on the server; nothing was changed")
         raise operations.nothing_deleted_error(path)
+    omits_temporary = access.for_folders(path).has_denials
+    temporary = (
+        await blocking.run(_skipped_temporary, node, path, access, found)
+        if omits_temporary
+        else []
+    )
     losers = await blocking.run(_find_losers, node, wanted)
     contents = {version.content for _, version, *_ in wanted if version.is_file}
     contents.update(loser.content for sides in losers.values() for loser in sides)
@@ -333,7 +341,8 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
                 missing=missing,
                 taken=taken,
                 private=private,
-                omits_temporary=access.for_folders(path).has_denials,
+                omits_temporary=omits_temporary,
+                temporary=temporary[:MAX_PAGE],
             )
         )
 
@@ -350,6 +359,22 @@ def _find_deleted(node: Node, path: TreePath, access: rules.Access) -> tuple[lis
         reject_private_restore(view, path)
         deleted = Trash(Whereabouts(view, access)).deleted_together(path)
         return deleted, visible is not None and access.may_list(path)
+
+
+def _skipped_temporary(
+    node: Node, path: TreePath, access: rules.Access, found: Sequence[Deletion]
+) -> list[str]:
+    """Name the temporary files that were deleted with a folder, and are not among ``found``."""
+    listed = {one.path for one in found}
+    with node.repository.view() as view:
+        deleted = Trash(Whereabouts(view, with_temporary_names(view, access))).deleted_together(
+            path
+        )
+    return [
+        one.path
+        for one in deleted
+        if is_temporary(one.path) and one.path not in listed and access.may_read(one.path)
+    ]
 
 
 def _find_losers(node: Node, deleted: Sequence[Deletion]) -> dict[TreePath, list[Version]]:

@@ -7,6 +7,7 @@ first. Instead, each replaced version is retained like a discarded version.
 
 from collections.abc import Callable, Container, Sequence
 from functools import partial
+from itertools import islice
 from typing import Final
 
 import msgspec
@@ -19,6 +20,7 @@ from aeorsync.core.auth.access import Access as KeyAccess
 from aeorsync.core.auth.former_paths import access_for_restore
 from aeorsync.core.paths import TreePath, is_inside, to_key
 from aeorsync.core.replication.peer_state import ConnectionState
+from aeorsync.core.temporary_names import is_temporary
 from aeorsync.core.times import HOUR_MS
 from aeorsync.core.versions import Version, kind_name
 from aeorsync.errors import BadRequestError, NotFoundError
@@ -33,6 +35,7 @@ from aeorsync.node.api.past_versions import (
 from aeorsync.node.api.request import etag_headers, permissions
 from aeorsync.node.api.request.paging import tree_key_of
 from aeorsync.node.api.web.endpoint import Call, Json, json_response
+from aeorsync.node.storage.access.denied_past import with_temporary_names
 from aeorsync.node.storage.changes.conditions import NO_CONDITIONS, check_preconditions
 from aeorsync.node.storage.commit.draft import Draft
 from aeorsync.node.storage.commit.replaced_versions import find_past_version
@@ -53,8 +56,11 @@ from aeorsync.node.storage.snapshots.restore_to_time import (
     split_restorable,
     without_private,
 )
+from aeorsync.node.storage.snapshots.trash import Trash
+from aeorsync.node.storage.snapshots.whereabouts import Whereabouts
 from aeorsync.node.storage.tree.private_folders import private_root, reject_private_restore
 from aeorsync.node.storage.tree.snapshot_records import Snapshot
+from aeorsync.node.storage.tree.views import View
 from aeorsync.runtime import blocking
 from aeorsync.wire.conflicts import RetainedVersion
 from aeorsync.wire.responses import PointInTimeChange
@@ -93,7 +99,9 @@ class MomentReply(msgspec.Struct, frozen=True):
         may_omit_deleted: True for a dry run on a folder if ``at`` is so long ago that later
             deletions may no longer be on record. Otherwise absent.
         omits_temporary: True for a dry run on a folder if the history of temporary files is hidden
-            from the key, so that deleted ones are neither restored nor listed. Otherwise absent.
+            from the key, so that deleted ones are not restored. Otherwise absent.
+        temporary: The first 1000 of those files whose names the key may know. Absent if there
+            are none.
     """
 
     restored: bool
@@ -113,6 +121,7 @@ class MomentReply(msgspec.Struct, frozen=True):
     disconnected_peers: list[str] | UnsetType = UNSET
     may_omit_deleted: bool | UnsetType = UNSET
     omits_temporary: bool | UnsetType = UNSET
+    temporary: list[str] | UnsetType = UNSET
 
 
 def precondition_check(call: Call) -> Callable[[Draft], object]:
@@ -253,6 +262,12 @@ async def restore_subtree_at_time(
             with node.repository.view() as view:
                 earliest = earliest_restore_time(view, path, when_ms, found, access)
                 is_folder = view.is_folder(path) or len(found) > 1
+                omits_temporary = is_folder and access.for_folders(path).has_denials
+                temporary = (
+                    _skipped_temporary(view, path, when_ms, access, found)
+                    if omits_temporary
+                    else []
+                )
             return replace(
                 build_reply(listed, rest, None, limit or _MAX_LISTED),
                 content_checked=is_checked or UNSET,
@@ -260,7 +275,8 @@ async def restore_subtree_at_time(
                 unversioned=_short_retention_paths(call, path) or UNSET,
                 disconnected_peers=disconnected,
                 may_omit_deleted=(is_folder and is_expired) or UNSET,
-                omits_temporary=(is_folder and access.for_folders(path).has_denials) or UNSET,
+                omits_temporary=omits_temporary or UNSET,
+                temporary=temporary or UNSET,
             )
 
         return json_response(await call.run_queued(preview))
@@ -284,6 +300,22 @@ async def restore_subtree_at_time(
 
     ready = await call.run_queued(partial(node.repository.run_detached, operation, call.intent))
     return await call.commit(lambda by: node.repository.commit(ready, by, alone=True), reply)
+
+
+def _skipped_temporary(
+    view: View, path: TreePath, when_ms: int, access: KeyAccess, found: Sequence[PathDifference]
+) -> list[str]:
+    """Name the temporary files that were deleted since a time, and are not among ``found``."""
+    listed = {one.path for one in found}
+    trash = Trash(Whereabouts(view, with_temporary_names(view, access)))
+    skipped = (
+        one.path
+        for one in trash.readable(path, with_moves=False)
+        if is_temporary(one.path)
+        and one.version.created <= when_ms < one.version.updated
+        and one.path not in listed
+    )
+    return list(islice(skipped, _MAX_LISTED))
 
 
 async def _disconnected_peers(call: Call) -> list[str]:

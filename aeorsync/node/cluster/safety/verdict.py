@@ -29,9 +29,10 @@ class Cause(IntEnum):
     RECEIVING = 5
     COMPARING = 6
     PAUSED = 7
-    OVERDUE = 8  # the node is connected to a holder, and nothing explains the missing copy
-    PARTIAL = 9
-    UNCONFIRMED = 10
+    DAMAGED = 8
+    OVERDUE = 9  # the node is connected to a holder, and nothing explains the missing copy
+    PARTIAL = 10
+    UNCONFIRMED = 11
 
 
 _EXPECTED_CAUSES: Final = {Cause.RECEIVING, Cause.PARTIAL}
@@ -39,7 +40,7 @@ _EXPECTED_CAUSES: Final = {Cause.RECEIVING, Cause.PARTIAL}
 
 
 class Explanation(NamedTuple):
-    """A cause, and a clause that begins with the node's name."""
+    """A cause, and a clause that names the node."""
 
     cause: Cause
     text: str
@@ -160,7 +161,11 @@ class ClusterView:
     def _explain(self, holders: frozenset[int]) -> Explanation:
         """Return the most likely reason why no other node has the files of these holders."""
         others = self.members - holders
-        return min(found for node_id in others for found in self._causes_at(node_id, holders))
+        first = min(found for node_id in others for found in self._causes_at(node_id, holders))
+        damaged = [one for one in others if one in self.current and self.current[one].is_damaged]
+        if damaged and (not holders or first.cause > Cause.DAMAGED):
+            return Explanation(Cause.DAMAGED, f"data is damaged on {self._join_names(damaged)}")
+        return first
 
     def _causes_at(self, node_id: int, holders: frozenset[int]) -> Iterator[Explanation]:
         name, report = self.name(node_id), self.current.get(node_id)

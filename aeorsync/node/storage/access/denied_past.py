@@ -5,13 +5,14 @@ and has not come out again. This follows from the forwarding records (`storage.t
 also holds for a denial that was made after the move. Blocking.
 """
 
+import posixpath
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import lru_cache
 from typing import NamedTuple
 
 from aeorsync.core.auth.access import Access
-from aeorsync.core.paths import TreePath, ancestors, to_key
+from aeorsync.core.paths import TreePath, ancestors, parent, to_key
 from aeorsync.core.temporary_names import is_temporary
 from aeorsync.node.storage.access.past_items import item_at_time
 from aeorsync.node.storage.plain_repository import PlainRepository
@@ -76,6 +77,26 @@ def in_past_tree(repository: PlainRepository, access: Access, root: bytes, when_
         )
 
     return earlier.map_grants(lambda grant: replace(grant, is_hidden=is_hidden))
+
+
+def with_temporary_names(view: View, access: Access) -> Access:
+    """Return an access for naming the temporary files that a restore skips, not for reading them.
+
+    Its history includes those whose names cannot stem from a denied file.
+    """
+
+    def is_harmless(path: TreePath) -> bool:
+        if not access.may_deny_inside(parent(path)):
+            return True
+        document = TreePath(path.removesuffix("~"))
+        if document == path:
+            # A program may have replaced the extension, so the document must be known.
+            document = TreePath(posixpath.splitext(path)[0])
+            if view.entry_at(document) is None:
+                return False
+        return access.may_read(document) and not is_temporary(document)
+
+    return access.map_grants(lambda grant: replace(grant, shows_temporary=is_harmless))
 
 
 def _has_left_no_trace(view: View, item: Reference) -> bool:

@@ -19,7 +19,7 @@ import { fileHistoryLink, pointInTimeLink, timelineLink } from "./links.js";
 
 /**
  * @typedef {{path: string, change: "back" | "older" | "gone", version: string | null, size: number, was_at: string | null}} Change
- * @typedef {{changed: number, changes: Change[], unknown: string[], stays: number, before: number | null, private?: string[], earliest?: number, may_omit_deleted?: boolean, omits_temporary?: boolean}} RestoreResult
+ * @typedef {{changed: number, changes: Change[], unknown: string[], stays: number, before: number | null, private?: string[], earliest?: number, may_omit_deleted?: boolean, omits_temporary?: boolean, temporary?: string[]}} RestoreResult
  */
 
 const DAY_MS = 86_400_000;
@@ -76,7 +76,7 @@ function listFirstNames(paths, total) {
 }
 
 /** @param {string} path @param {number} at @param {boolean} canWrite @param {RestoreResult} then */
-function restorePreview(path, at, canWrite, { changed, changes, unknown, stays: unrestoredCount, earliest, may_omit_deleted: mayOmitDeleted, omits_temporary: omitsTemporary, private: skippedPrivate = [] }) {
+function restorePreview(path, at, canWrite, { changed, changes, unknown, stays: unrestoredCount, earliest, may_omit_deleted: mayOmitDeleted, omits_temporary: omitsTemporary, temporary, private: skippedPrivate = [] }) {
   const root = skippedPrivate.find((one) => path === one || `${path}/`.startsWith(`${privateStorePath(one)}/`));
   if (root) return [emptyState("lock", t`In a private folder`, t`${root} is private. Use the aeorsync client to restore its files.`)];
   if (earliest) {
@@ -85,7 +85,7 @@ function restorePreview(path, at, canWrite, { changed, changes, unknown, stays: 
   }
   const text = t`No version from that time is available for ${listFirstNames(unknown, unrestoredCount)}. Those files will be left unchanged.`;
   const expiry = t`The trash does not go back that far, so deleted files may stay missing.`;
-  const warning = `${mayOmitDeleted ? `${expiry} ` : ""}${unknown.length ? text : ""}${describeSkippedPrivateFolders(skippedPrivate)}${describeOmittedTemporaryFiles(omitsTemporary)}`;
+  const warning = `${mayOmitDeleted ? `${expiry} ` : ""}${unknown.length ? text : ""}${describeSkippedPrivateFolders(skippedPrivate)}${describeOmittedTemporaryFiles(omitsTemporary, temporary)}`;
   const warningElement = !!warning && warningHint(h("span", null, warning));
   const same = skippedPrivate.length ? "" : t`All files with a version from that time already match it.`;
   if (!changed) return [warningElement, emptyState("check", t`Nothing to restore`, same)];
