@@ -64,8 +64,7 @@ def log_commit(context: PassContext, sent: list[SentChange]) -> str:
     """
     context.stats.commits += 1
     op = f"{context.began_ns:016x}{context.stats.commits:06x}{randomness.token_hex(8)}"
-    with context.recording():
-        context.ledger.journal.unconfirmed_commits.update({op: sent})
+    context.ledger.journal.unconfirmed_commits.update({op: sent})
     return op
 
 

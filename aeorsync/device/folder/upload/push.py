@@ -27,6 +27,7 @@ and which are new under an old name (`origins`).
 import asyncio
 from collections import deque
 from collections.abc import Iterable, Iterator
+from contextlib import nullcontext
 from functools import partial
 from typing import Final
 
@@ -157,6 +158,7 @@ class _Push:
         self._recording: asyncio.Task[None] | None = None
         self._origins = UploadOrigins.empty()
         self._expectations = Expectations(context)
+        self._logged_commits = 0
 
     async def run(self) -> None:
         self._progress.begin()
@@ -195,6 +197,19 @@ class _Push:
             if self._large.unchanged:
                 self._context.deletion_order.sent_or_excluded.update(self._large.unchanged)
                 await blocking.run(self._context.record_scanned_as_synced, self._large.unchanged)
+            elif self._logged_commits > 1:
+                await blocking.run(self._increment_generation)
+
+    def _log_commit(self, rows: list[SentChange]) -> str:
+        """Log a commit. All send what one scan has found, so they share a generation. Blocking."""
+        self._logged_commits += 1
+        with self._context.recording() if self._logged_commits == 1 else nullcontext():
+            return interrupted.log_commit(self._context, rows)
+
+    def _increment_generation(self) -> None:
+        """Make a copy of the ledger from between two commits count as outdated. Blocking."""
+        with self._context.recording(durable=False):
+            pass
 
     def _split_into_batches(self) -> Iterator[CommitBatch]:
         """Yield the changes of the plan, commit by commit."""
@@ -324,7 +339,7 @@ class _Push:
             rows = sent_changes(batch)
             paths = [row.path for row in rows]
             self._context.urgent_changes.own_paths.update(paths)
-            op = await blocking.run(interrupted.log_commit, self._context, rows)
+            op = await blocking.run(self._log_commit, rows)
             whole = [upload for upload in batch.uploads if upload.path in self._resend_whole]
             stated = self._origins.paths_for_commit(paths, (step.path for step in batch.uploads))
             origins = self._origins.for_request(stated, self._context.scope)
