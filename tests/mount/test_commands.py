@@ -342,7 +342,7 @@ def hold_deletions(node: NodeProcess, root: str, mount: MountProcess, side: str)
     assert status["state"] == "problems"
     assert any(one["count"] >= 25 for one in status["held"])
     assert_no_backing_folder(mount)
-    return mount.run("mount", "status", code=Exit.PROBLEMS).stdout
+    return mount.run("mount", "status", code=Exit.MASS_DELETION).stdout
 
 
 def count_on_server(node: NodeProcess, root: str) -> int:

@@ -184,8 +184,9 @@ def worst_exit_code(statuses: Sequence[FolderStatus]) -> int:
     return Exit.CONFIG if has_settings_problem and not code else code
 
 
-def _severity_rank(status: FolderStatus) -> int:
-    return _STATES_WORST_FIRST.index(status.status_record.state)
+def _severity_rank(status: FolderStatus) -> tuple[int, bool]:
+    state = status.status_record.state
+    return _STATES_WORST_FIRST.index(state), status.exit_code != Exit.MASS_DELETION
 
 
 def _private_state_code(record: FolderRecord) -> str:

@@ -18,7 +18,7 @@ from aeorsync.device.folder.ledger import heartbeat, pause
 from aeorsync.device.folder.ledger.heartbeat import Liveness
 from aeorsync.device.folder.ledger.registry import FolderRecord, FolderState, StatusRecord
 from aeorsync.device.folder.ledger.user_pauses import Pause, PauseReason, Pauses
-from aeorsync.device.folder.model.events import Cause, Paused
+from aeorsync.device.folder.model.events import Cause, Paused, ProblemReason
 from aeorsync.device.folder.model.options import USUAL_RESCAN_S
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import find_mount, forget_command
@@ -96,9 +96,13 @@ class FolderStatus(msgspec.Struct, frozen=True):
     @property
     def exit_code(self) -> int:
         """The exit code of ``sync status`` for this folder."""
-        if self.status_record.cause in _CAUSE_MEANINGS:
-            return _CAUSE_MEANINGS[self.status_record.cause].exit_code
-        return self.status_record.exit_code or _EXIT_CODES_BY_STATE[self.status_record.state]
+        stored = self.status_record
+        if stored.cause in _CAUSE_MEANINGS:
+            return _CAUSE_MEANINGS[stored.cause].exit_code
+        is_held = any(problem.why == ProblemReason.HELD.value for problem in stored.problems)
+        if is_held and stored.state is FolderState.PROBLEMS:
+            return Exit.MASS_DELETION
+        return stored.exit_code or _EXIT_CODES_BY_STATE[stored.state]
 
 
 def read_status(record: FolderRecord) -> FolderStatus | None:

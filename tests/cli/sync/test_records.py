@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from aeorsync.config.settings import Exit
 from aeorsync.device.folder.ledger.lock import PairLock, lock_path
@@ -12,6 +13,7 @@ from aeorsync.device.folder.ledger.registry import (
     FolderRegistry,
     FolderState,
     StatusRecord,
+    StoredProblem,
 )
 from tests.support.commands.in_process import Call
 
@@ -34,6 +36,19 @@ def create_folder_record(
     place.write(StatusRecord(local=str(home / "docs"), url=url, path="/docs", state=state))
     place.ledger.touch()
     return place
+
+
+def test_the_status_of_a_held_deletion_has_the_exit_code_of_the_sync(
+    aeorsync: Call, home: Path
+) -> None:
+    for path, reasons in (("a", ["refused"]), ("b", ["refused", "held"]), ("c", ["refused"])):
+        problems = [StoredProblem(why, why, "") for why in reasons]
+        record = FolderRegistry(home / "state/aeorsync").new_record(home / path, WRONG, "/docs")
+        record.create_directory()
+        stored = StatusRecord(local=str(home / path), url=WRONG, path="/docs", problems=problems)
+        record.write(replace(stored, state=FolderState.PROBLEMS))
+    aeorsync("sync", "status", home / "a", code=Exit.PROBLEMS)
+    aeorsync("sync", "status", code=Exit.MASS_DELETION)
 
 
 def test_a_forgotten_folder_no_longer_affects_the_status(aeorsync: Call, home: Path) -> None:
