@@ -259,6 +259,9 @@ def test_many_files_stay_withheld_when_someone_else_removes_their_rule(
     a.write(".aeorsyncignore", "# nothing\n")
     sync(a, b, b, a)
     assert sorted(a.texts) == [".aeorsyncignore", *PHOTOS[:30]]
+    b.move("b", "renamed")
+    sync(b, b, a)
+    assert sorted(a.texts) == [".aeorsyncignore", *PHOTOS[:30]]
 
 
 def test_a_refused_upload_does_not_stop_the_slices_of_a_first_download(

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from aeorsync.device.folder.context import PassStats, UrgentChanges
 from aeorsync.device.folder.disk.root import SafeRoot
+from aeorsync.device.folder.ledger import withheld_paths
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.model.events import PassStarted, ProblemReason, Uploaded, Waiting
 from aeorsync.device.folder.model.options import Options
@@ -33,6 +34,8 @@ from tests.folder.scenarios import (
     wait_for_content,
     watching_all,
 )
+from tests.support.folders.synced_folders import delete_ledger, delete_leftovers
+from tests.support.timing.loops import until
 
 RULES = f"shop/{IGNORE_FILE_NAME}"
 WITHHELD = [("shop/.env", ProblemReason.WITHHELD), ("shop/build", ProblemReason.WITHHELD)]
@@ -134,6 +137,69 @@ def test_files_stay_withheld_through_saves_rebuilds_renames_and_other_rule_chang
     b.move("shop", "attic")
     for _ in range(2):
         assert [one.path for one in b.sync().failures] == ["attic/.env", "attic/build"]
+    assert ignored_paths_on_server(a) == []
+
+
+@pytest.mark.usefixtures("project")
+@pytest.mark.parametrize(
+    ("old", "new"), [("build", "shop/out"), ("build", "out"), ("build/deep", "out")]
+)
+def test_a_withheld_directory_stays_withheld_at_its_new_path(a, b, old: str, new: str) -> None:
+    a.delete(RULES)
+    sync(a, b)
+    b.move(f"shop/{old}", new)
+    for path in (new, "again"):
+        b.move(new, path)
+        outcome = b.sync()
+        assert outcome.uploaded == 0
+        assert (path, ProblemReason.WITHHELD) in paths_and_reasons(outcome.failures)
+    release(b, "again")
+    b.move("again", "released")
+    sync(b, a)
+    assert "secret" in a.texts.values()
+
+
+def purge_and_lose_ledger(a: Person, b: Person) -> None:
+    a.create_files("keep", "cv/old/a")
+    sync(a, b)
+    a.root_request("POST", "/system/purges", json={"path": f"{a.remote}/cv"})
+    delete_ledger(b)
+    b.sync()
+
+
+def test_a_purged_directory_stays_withheld_for_that_cause_when_it_is_renamed(a, b) -> None:
+    purge_and_lose_ledger(a, b)
+    b.move("cv", "cv-old")
+    assert delete_leftovers(b).paths == []
+    for _ in range(2):
+        outcome = b.sync()
+        [problem] = outcome.problems
+        assert (outcome.uploaded, problem.path, "purged" in problem.message) == (0, "cv-old", True)
+    b.create_files("cv/new")
+    assert b.sync().uploaded == 2
+
+
+def test_a_directory_that_is_withheld_from_its_place_is_uploaded_only_from_another(a) -> None:
+    a.create_files("shared/other")
+    a.sync()
+    a.create_files("shared/mine/x")
+    with Ledger(a.ledger) as ledger:
+        withheld_paths.add_left_behind(ledger, ["shared/mine"])
+    a.sync()
+    a.move("shared/mine", "shared/renamed")
+    [problem] = a.sync().problems
+    assert (problem.path, "more people" in problem.message) == ("shared/renamed", True)
+    a.move("shared/renamed", "mine")
+    assert a.sync().uploaded == 2
+
+
+@pytest.mark.usefixtures("project")
+async def test_a_watcher_keeps_a_renamed_directory_withheld(a: Person, b: Person) -> None:
+    a.delete(RULES)
+    await asyncio.to_thread(sync, a, b)
+    async with watching_all(a, b):
+        b.move("shop/build", "shop/build-old")
+        await until(lambda: "shop/build-old" in str(b.events))
     assert ignored_paths_on_server(a) == []
 
 

@@ -1,7 +1,9 @@
 """``aeorsync sync release --withheld`` and ``--delete-withheld``: decide about withheld files."""
 
 import json
+import os
 from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -83,7 +85,8 @@ def release_withheld_in(
             inner = "/".join(path.relative_to(root).parts)
             with Ledger(record.ledger) as ledger:
                 _refuse_part_of_directory(ledger, inner)
-                for one in withheld.release_withheld(ledger, inner):
+                exists = partial(_exists, stored.local)
+                for one in withheld.release_withheld(ledger, inner, exists):
                     released[root / one] = describe_release_time(record, stored)
     if not released:
         reason = f"nothing is withheld at or below {redact(str(path))}, so nothing was changed"
@@ -94,6 +97,10 @@ def release_withheld_in(
         return
     for target, when in released.items():
         print(f"released {redact(str(target))}: it is synced {when}")  # noqa: T201
+
+
+def _exists(folder: str, path: str) -> bool:
+    return os.path.lexists(Path(folder, path))
 
 
 def _refuse_part_of_directory(ledger: Ledger, path: str) -> None:

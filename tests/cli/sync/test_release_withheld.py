@@ -23,7 +23,9 @@ PATHS = ["shop/.env", "shop/build", "shopping"]
 
 @pytest.fixture
 def place(tmp_path: Path) -> FolderRecord:
-    (tmp_path / "docs").mkdir()
+    (tmp_path / "docs/shop").mkdir(parents=True)
+    for path in PATHS:
+        (tmp_path / "docs" / path).touch()
     place = FolderRegistry(tmp_path / "state/aeorsync").new_record(tmp_path / "docs", URL, "/docs")
     place.create_directory()
     problems = [StoredProblem(path, "withheld", "") for path in PATHS]
@@ -48,6 +50,16 @@ def test_release_withheld_releases_only_what_is_at_or_below_the_path(
     assert withheld_paths(place) == ["shopping"]
     assert "shopping" in aeorsync("sync", "release", "--withheld", tmp_path / "docs").out
     assert withheld_paths(place) == []
+
+
+def test_a_path_that_is_gone_is_not_released(
+    aeorsync: Call, place: FolderRecord, tmp_path: Path
+) -> None:
+    docs = tmp_path / "docs"
+    (docs / "shopping").unlink()
+    aeorsync("sync", "release", "--withheld", docs / "shopping", code=Exit.USAGE)
+    assert "shopping" not in aeorsync("sync", "release", "--withheld", docs).out
+    assert withheld_paths(place) == ["shopping"]
 
 
 def test_nothing_else_releases_withheld_files(

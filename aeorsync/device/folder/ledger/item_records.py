@@ -25,6 +25,7 @@ MOVING_RECORDS: Final = (
     "share_deletions",
     "stale_copies",
     "withheld",
+    "withheld_directories",
 )
 """The names of the `Journal` attributes whose records move."""
 MOVING_TABLES: Final = ("deselected", "partials", "recent_additions", "recent_deletions")

@@ -599,6 +599,8 @@ class Journal:
         """The texts of the ignore files at the last full pass, by folder (`plan.withheld`)."""
         self.withheld = PathRecords(texts, "withheld", NUMBER_CODEC)
         """Paths that used to be ignored, with the id of the directory they are in (likewise)."""
+        self.withheld_directories = PathRecords(texts, "withheld-directory", NUMBER_CODEC)
+        """The IDs of the directories at and below `withheld` paths, to recognize a rename."""
         self.left_behind = PathRecords(texts, "left-behind", FLAG_CODEC)
         """The `withheld` paths whose place may have other readers now (`withheld_paths`)."""
         self.exposing_moves = PathRecords(texts, "exposing", json_codec(ExposingMove))

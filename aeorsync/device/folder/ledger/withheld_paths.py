@@ -19,8 +19,9 @@ it, but has dropped its synced state. The fresh start that follows decides about
 """
 
 from collections.abc import Collection, Iterable, Mapping
-from typing import Final
+from typing import Any, Final
 
+from aeorsync.device.folder.ledger.journal import PathRecords
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.model import local
 from aeorsync.device.folder.model.local import Fingerprint
@@ -58,6 +59,34 @@ def add_left_behind(ledger: Ledger, paths: Iterable[str]) -> None:
         added = add_missing(ledger, paths)
         added.update(path for path in paths - added if path in journal.leftovers)
         journal.left_behind.update(dict.fromkeys(added, True))
+
+
+def follow_directory(ledger: Ledger, old: str, new: str) -> None:
+    """Withhold the new path of a directory for the causes for which its old path is withheld.
+
+    If the cause is its place, moving it to another directory is the user's answer. The old records
+    stay, since another directory may have taken the name.
+    """
+    journal = ledger.journal
+    causes = [path for path in local.path_and_ancestors(old) if path in journal.withheld]
+    if local.parent(old) != local.parent(new):
+        causes = [path for path in causes if path not in journal.left_behind]
+    if not causes:
+        return
+    kinds: tuple[PathRecords[Any], ...] = (
+        journal.withheld,
+        journal.left_behind,
+        journal.found_in_shares,
+        journal.leftovers,
+    )
+    with ledger.transaction():
+        for records in kinds:
+            inside = {
+                new + path.removeprefix(old): value
+                for path, value in records.all().items()
+                if local.is_inside(path, old)
+            }
+            records.update(inside | {new: records.get(max(causes, key=len))})
 
 
 def add_suspects(ledger: Ledger, fingerprints: Mapping[str, Fingerprint]) -> None:

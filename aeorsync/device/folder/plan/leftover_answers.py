@@ -53,6 +53,8 @@ def delete_leftovers(folder: Path, ledger: Ledger, top: str = "") -> DeletedLeft
     if not listed:
         return DeletedLeftovers([], [])
     with SafeRoot(folder, journal.tag or "", identity.stored_id(ledger)) as root:
+        # A missing entry keeps its record, because it may have been renamed.
+        listed = {path: stamp for path, stamp in listed.items() if root.exists(path)}
         # Compare all of them first, because deleting a hard link changes the ctime of the others.
         unchanged = [path for path, stamp in listed.items() if _is_unchanged(root, path, stamp)]
         gone = {
@@ -72,9 +74,9 @@ def delete_leftovers(folder: Path, ledger: Ledger, top: str = "") -> DeletedLeft
 
 
 def _is_unchanged(root: SafeRoot, path: str, stamp: tuple[int, int, int]) -> bool:
-    """Whether an entry is missing, or as it was. The ctime shows an edit that kept the date."""
+    """Whether an entry is as it was. The ctime shows an edit that kept the date."""
     now = root.fingerprint(path)
-    return now is None or (now.size, now.mtime_ns, now.ctime_ns) == stamp
+    return now is not None and (now.size, now.mtime_ns, now.ctime_ns) == stamp
 
 
 def _delete(root: SafeRoot, path: str, stamp: tuple[int, int, int]) -> bool:

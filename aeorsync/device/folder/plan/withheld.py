@@ -15,6 +15,8 @@ covers everything at and below that path that was never synced. It follows a ren
 directory. It also outlasts a deletion of the path itself, which may be half of a save or a
 rebuild. It is removed when the user releases it, when a rule ignores the path again, or when the
 parent directory is deleted.
+
+A directory that is withheld, for this or any other cause, is recognized by its ID after a rename.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -110,6 +112,14 @@ def withheld_predicate(ledger: Ledger) -> Callable[[str, bool], bool]:
     return is_protected
 
 
+def renamed_predicate(context: PassContext) -> Callable[[str], bool]:
+    """Return a test of whether a directory was withheld, under any name. Blocking."""
+    known = set(context.ledger.journal.withheld_directories.all().values())
+    return lambda path: (
+        bool(known) and directory_ids.read_ids(context.root, [path]).get(path) in known
+    )
+
+
 class WithheldFinder:
     """Finds the withheld paths among the local changes of one pass. Blocking."""
 
@@ -144,8 +154,9 @@ class WithheldFinder:
         """
         if not (self._new_paths or is_full):
             return {}
+        self._follow_renamed_directories()
         accepted, recorded = self._journal.accepted_rules.all(), self._journal.withheld.all()
-        if not (accepted or recorded or self._current_texts):
+        if not (accepted or recorded or self._current_texts or self._journal.withheld_directories):
             return {}
         added = (
             self._no_longer_ignored(accepted, is_full=is_full)
@@ -164,11 +175,38 @@ class WithheldFinder:
         ledger = self._context.ledger
         with ledger.transaction():
             withheld_paths.add_once_ignored(ledger, {path: recorded[path] for path in added})
+            self._record_directories(withheld, is_full=is_full)
             if is_full and "" not in self._unread:
                 self._accept_current_rules(accepted)
                 obsolete = self._find_obsolete_records(recorded, {*withheld.values()})
                 withheld_paths.remove(ledger, obsolete)
         return withheld
+
+    def _follow_renamed_directories(self) -> None:
+        """Withhold the new paths of withheld directories."""
+        known = {id_: path for path, id_ in self._journal.withheld_directories.all().items()}
+        if not known:
+            return
+        directories = {path for path, is_directory in self._new_paths.items() if is_directory}
+        directories |= local.ancestor_folders(self._new_paths)
+        for path, id_ in sorted(directory_ids.read_ids(self._context.root, directories).items()):
+            if known.get(id_, path) == path:
+                continue
+            if not any(one in self._journal.withheld for one in local.path_and_ancestors(path)):
+                withheld_paths.follow_directory(self._context.ledger, known[id_], path)
+
+    def _record_directories(self, withheld: Iterable[str], *, is_full: bool) -> None:
+        """Store the IDs of the withheld directories. A full pass drops all others."""
+        records = self._journal.withheld_directories
+        directories = [path for path in withheld if self._new_paths[path]]
+        ids = directory_ids.read_ids(self._context.root, directories) if directories else {}
+        current = set(ids.values())
+        records.remove(
+            path
+            for path, id_ in records.all().items()
+            if path not in ids and (id_ in current or (is_full and not self._is_unread(path)))
+        )
+        records.update(ids)
 
     def _no_longer_ignored(self, accepted: IgnoreFileTexts, *, is_full: bool) -> set[str]:
         """Return the outermost new paths that the accepted rules ignore."""
@@ -300,11 +338,17 @@ def _describe_cause(context: PassContext, path: str) -> str:
     return _LEFTOVER_MESSAGE.format(upload=upload, command=command, deletion=deletion)
 
 
-def release_withheld(ledger: Ledger, path: str) -> list[str]:
-    """Allow the upload of what is withheld at or below a path; return these paths. Blocking."""
+def release_withheld(
+    ledger: Ledger, path: str, exists: Callable[[str], bool] = lambda _: True
+) -> list[str]:
+    """Allow the upload of what is withheld at or below a path; return these paths. Blocking.
+
+    A path that no longer ``exists`` keeps its record, because it may have been renamed.
+    """
     with ledger.transaction():
         ledger.detect_external_writes()  # a client may be running
-        paths = [one for one in ledger.journal.withheld.all() if local.is_inside(one, path)]
+        recorded = ledger.journal.withheld.all()
+        paths = [one for one in recorded if local.is_inside(one, path) and exists(one)]
         withheld_paths.remove(ledger, paths)
         for moved, move in ledger.journal.exposing_moves.all().items():
             if local.is_inside(moved, path):

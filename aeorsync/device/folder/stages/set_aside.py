@@ -160,6 +160,7 @@ class AdditionSorter:
     def _make_local_test(self) -> Callable[[LocalChange], bool]:
         """Return a test of whether a local change is an addition that this pass does not need."""
         is_withheld = withheld.withheld_predicate(self._ledger)
+        was_withheld = withheld.renamed_predicate(self._context)
         # A withheld entry is recognized by its name after its directory was renamed.
         names = _DECIDING_NAMES.union(map(local.name, self._ledger.journal.withheld.all()))
 
@@ -170,6 +171,8 @@ class AdditionSorter:
             if not (is_folder or change.is_unread):  # a symlink
                 return False
             if change.path in self._wanted or name in names or looks_like_copy(name):
+                return False
+            if is_folder and was_withheld(change.path):
                 return False
             return not is_withheld(change.path, is_folder)
 
