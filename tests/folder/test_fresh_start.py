@@ -434,12 +434,18 @@ def forget(who: Person) -> None:
     delete_ledger(who)
 
 
+def save_ledger(who: Person) -> Callable[[], object]:
+    """Return a function that continues with the present ledger, as another computer would."""
+    copy = shutil.copy(who.ledger, who.ledger.with_name("copy"))
+    return lambda: shutil.copy(copy, who.ledger)
+
+
 def carry_back(who: Person) -> Callable[[], object]:
     """Copy the ledger, let the folder sync on, and return a function that puts the copy back."""
-    copy = shutil.copy(who.ledger, who.ledger.with_name("copy"))
+    carry = save_ledger(who)
     who.create_files("later")
     who.sync()
-    return lambda: shutil.copy(copy, who.ledger)
+    return carry
 
 
 @pytest.mark.parametrize("options", [DEFAULT, NO_DELETE_LIMIT])
@@ -491,6 +497,53 @@ def test_a_file_that_was_put_back_on_a_carried_disk_is_not_deleted(a: Person, b:
     set_date(b, "contract", days=1)
     restore_ledger()
     assert withheld(b.sync()) == ["contract"]
+
+
+@pytest.mark.parametrize("kind", ["plain", "limited key", "private"])
+def test_a_carried_disk_shows_which_files_the_other_computer_had(a, b, diary, kind: str) -> None:
+    if kind == "limited key":
+        rules = [{f"{b.remote}/**": "crudlify"}, {b.remote: "crudlify"}]
+        b.token = b.root_request("POST", "/auth/keys", json={"rules": rules}).json()["key"]
+    if kind == "private":
+        a, b = diary.add_device(), diary.add_device()
+    for path in ("keep", "updated"):
+        a.write(path, path)
+    sync(a, b)
+    carry = save_ledger(b)
+    for who, path in ((a, "updated"), (a, "d/gone"), (a, "edited"), (b, "own")):
+        who.write(path, f"later {path}")
+    sync(a, b)
+    shutil.rmtree(b.path / "d")
+    for path in ("edited", "own", "updated"):
+        (b.path / path).unlink()
+    for path in ("edited", "new"):
+        a.write(path, "by a")
+    a.sync()
+    carry()
+    with pytest.raises(MassDeletionError) as held:
+        b.sync()
+    assert held.value.paths == {"d/gone", "own", "updated"}
+    with Ledger(b.ledger) as ledger:
+        holds.release_deletions(ledger, Side.REMOTE)
+    sync(b, a)
+    for who in (a, b):
+        assert [name for name in who.names if name[0] != "."] == ["edited", "keep", "new"]
+
+
+@pytest.mark.parametrize(
+    "options", [PUSH, Options(exclude=("film",)), Options(delete_remote=False)]
+)
+def test_a_carried_disk_asks_nothing_about_what_the_other_computer_left_out(a, b, options) -> None:
+    create_and_sync(a, b, "keep")
+    carry = save_ledger(b)
+    a.create_files("film")
+    a.sync()
+    b.create_files("own")
+    b.sync(options)
+    (b.path / "film").unlink(missing_ok=True)
+    carry()
+    b.sync()
+    assert b.names == ["film", "keep", "own"]
 
 
 @pytest.mark.parametrize("seed", range(6))

@@ -159,7 +159,7 @@ def out_of_sight_for_a_while(world: World, me: Person) -> Iterator[None]:
     me.key = world.servers.key_without(f"{TOP}/wages")
     world.log.append(f"{me.name} may not see wages any more, and removes that folder")
     world.sync(me)
-    _forget_unsent_changes(world, me, "wages/")
+    me.excuse_unsent("wages/")  # on the disk, a deletion looks like the removal below
     me.lose("wages")
     world.sync(me)
     yield
@@ -207,7 +207,7 @@ def left_out_for_a_while(world: World, me: Person) -> Iterator[None]:
     _share_film(world, me)
     me.flags = ("--exclude", "films/")
     world.sync(me)
-    _forget_unsent_changes(world, me, "films/")
+    me.excuse_unsent("films/")  # on the disk, a deletion looks like the removal below
     me.lose("films")
     world.sync(me)
     yield
@@ -317,7 +317,7 @@ def folder_of_yesterday(world: World, me: Person) -> Iterator[None]:
     world.sync(me)
     world.log.append(f"{me.name}'s disk is put back to its snapshot")
     copy_into(saved, me.folder)
-    world.truth.may_return = True
+    me.excuse_unsent()
     world.sync(me)
 
 
@@ -383,22 +383,13 @@ def two_users_one_folder(world: World, me: Person) -> Iterator[None]:
 def _go_on_with(world: World, me: Person, home: Path) -> Path:
     """Sync the folder with other records. Return the previous home, which may have moved.
 
-    These do not tell what somebody did in it since the last pass, and what they had in front of
-    them then. So what was deleted or replaced and not sent yet may be back.
+    These may lack the version that an unsent edit has replaced, so both are kept. A home without
+    any records cannot tell an unsent deletion either.
     """
-    _forget_unsent_changes(world, me)
+    me.excuse_unsent(only="replaced" if any(home.iterdir()) else "")
     previous, me.home = me.home, home
     world.sync(me)
     return previous
-
-
-def _forget_unsent_changes(world: World, me: Person, prefix: str = "") -> None:
-    """Let files return that a user deleted, replaced or renamed before the server learned it."""
-    shown = world.servers.shown(TOP)
-    for version in world.truth.versions:
-        is_unsent = version.end.endswith(f"by {me.name}") and version.place in shown
-        if is_unsent and version.place[1].startswith(prefix):
-            world.truth.contested.add(version.place[1])
 
 
 @kind
@@ -410,7 +401,7 @@ def folder_copied(world: World, me: Person) -> Iterator[None]:
     copy = me.folder.with_name("copy")
     copy_into(me.folder, copy)
     me.folder = copy
-    world.truth.may_return = True
+    me.excuse_unsent()  # it has no records
     world.sync(me)
 
 
@@ -425,7 +416,7 @@ def backup_in_its_place(world: World, me: Person) -> Iterator[None]:
     world.log.append(f"{me.name} has a new disk, and puts the folder back from a backup")
     me.folder.rename(world.base / "broken disk")
     copy_into(backup, me.folder)
-    world.truth.may_return = True
+    me.excuse_unsent()
     world.sync(me)
 
 
@@ -540,7 +531,7 @@ def _dated(world: World, me: Person, disk: disks.Disturbance) -> Iterator[None]:
     other, _ = world.others(me)
     with me.disturbed(disk):
         # The first pass there gives all files new dates, which ends what others delete meanwhile.
-        world.truth.may_return = True
+        world.truth.touched |= me.shown()
         world.sync(me)
         yield
         if path in me.files:
@@ -652,7 +643,6 @@ def server_of_yesterday(world: World, me: Person) -> Iterator[None]:
     yield
     world.log.append("the node is put back from a backup")
     world.servers.addresses.run(node.restore_backup())
-    world.truth.may_return = True
     world.sync(me)
 
 

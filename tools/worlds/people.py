@@ -275,7 +275,20 @@ class Person:
             url = self.servers.addresses.url(self.node) + self.top
             code, _ = self.run("sync", "forget", url, "--json")
         self.tell(f"{self.name} forgets the folder: exit code {code}")
-        self.truth.may_return = True
+        self.excuse_unsent(only="" if self.code in GONE else "replaced")
+
+    def excuse_unsent(self, prefix: str = "", *, only: str = "") -> None:
+        """Let the versions return that they have ended, but that the server still has.
+
+        Call it when the evidence for these changes is lost. ``only`` limits it to one action.
+        """
+        shown = self.servers.shown(TOP, self.node)
+        self.truth.unprovable |= {
+            version.place
+            for version in self.truth.versions
+            if version.end.endswith(f"{only} by {self.name}")
+            if version.place in shown and version.place[1].startswith(prefix)
+        }
 
     def run(self, *words: str) -> tuple[int, str]:
         """Run a command as they would; returns its exit code and what it printed."""

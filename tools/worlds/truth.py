@@ -62,8 +62,7 @@ class Truth:
         versions: The versions, in order of creation.
         contested: Paths where a user discarded one of several versions. A concurrent resolution by
             another user may restore that version.
-        may_return: Whether deleted files may reappear, for example after a first pass over an old
-            copy. Losing a version is still an error.
+        unprovable: Ended versions that may return, because nothing shows that a user ended them.
         strange: Contents that belong to no user but may still be synced.
         touched: Files that a user gave another date. That is a write of the same content, which
             outlives a deletion that had not seen it.
@@ -74,7 +73,7 @@ class Truth:
         """Begin with nothing."""
         self.versions: list[Version] = []
         self.contested: set[str] = set()
-        self.may_return = False
+        self.unprovable: set[Place] = set()
         self.strange: set[str] = set()
         self.touched: set[Place] = set()
         self.renames: list[tuple[str, str]] = []
@@ -171,10 +170,10 @@ class Truth:
 
     def back(self, shown: Iterable[Place]) -> list[str]:
         """What is shown though somebody who saw it ended it."""
-        alive = {one.place for one in self.alive} | self.touched
+        alive = {one.place for one in self.alive} | self.touched | self.unprovable
         ends = {one.place: one.end for one in self.versions if one.place not in alive}
         return [
             f"back: {text!r} of {path}, {ends[text, path]}"
             for text, path in sorted(shown)
-            if (text, path) in ends and path not in self.contested and not self.may_return
+            if (text, path) in ends and path not in self.contested
         ]

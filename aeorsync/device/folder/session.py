@@ -660,6 +660,8 @@ class FolderSync:
                 if not self.options.dry_run:
                     self._pair.save_bases.close()
                 self._pair.backlog.clear()
+                with suppress(AeorError, OSError):  # the disk may be gone
+                    self._pair.generation.leave_cursor(self._pair.scope)
                 if self._full_pass_ms:
                     with suppress(AeorError):  # with an older time, a fresh start deletes less
                         self._pair.ledger.journal.last_full_pass_ms = self._full_pass_ms

@@ -12,6 +12,9 @@ in the ledger therefore has a lower generation.
 
 Each generation is keyed by cluster and remote path, so a folder that is synced with two servers
 has two. If the disk cannot store the generation, a rollback cannot be detected.
+
+A client that closes a completely synced folder ends the generation with its cursor. That tells the
+next computer which of the missing files have been on the disk (`guard.unsent_deletions`).
 """
 
 from collections.abc import Iterator
@@ -20,6 +23,7 @@ from enum import Enum
 from typing import Final
 
 from aeorsync.core.hashing import short_hash
+from aeorsync.core.regexes import lazy_regex
 from aeorsync.device.folder.disk import identity, temp_names
 from aeorsync.device.folder.disk.directory import Directory
 from aeorsync.device.folder.disk.root import RootGoneError, SafeRoot
@@ -29,7 +33,9 @@ from aeorsync.runtime import randomness
 
 _ATTRIBUTE_PREFIX: Final = "user.aeorsync.generation."
 _FILE_PREFIX: Final = f"{temp_names.PREFIX}generation-"
-_MAX_BYTES: Final = 64
+_MAX_BYTES: Final = 256
+_CURSOR: Final = lazy_regex("[0-9a-f]{1,200}")
+"""A cursor that fits into a generation."""
 
 
 class RelativeAge(Enum):
@@ -100,7 +106,32 @@ class Generation:
             self._ledger.journal.generation = self._write_next(scope)
             self.is_rolled_back = False
 
-    def _write_next(self, scope: RemoteScope) -> str | None:
+    def leave_cursor(self, scope: RemoteScope) -> None:
+        """Add the cursor, if this client has changed the folder and it has every remote file."""
+        with self._ledger.lock:
+            journal, (_, known) = self._ledger.journal, self._read_ledger(scope)
+            if self.is_rolled_back or not (known and known[-1].endswith(self._token)):
+                return
+            has_gaps = self._ledger.has_pending() or journal.hidden or journal.server_in_doubt
+            sends_deletions = (journal.deletion_flags or "").startswith("1")
+            cursor = journal.cursor or ""
+            is_usable = sends_deletions and not has_gaps and _CURSOR.fullmatch(cursor)
+            if is_usable and self.compare(scope) is RelativeAge.SAME:
+                journal.generation = self._write_next(scope, self._patterns_marker() + cursor)
+
+    def read_left_cursor(self, scope: RemoteScope) -> str:
+        """Return the cursor that a newer ledger with the same patterns has left, or ""."""
+        if self.compare(scope) is not RelativeAge.LEDGER_OLDER:
+            return ""
+        top, (key, _) = self._root.borrow_top(), self._read_ledger(scope)
+        found = _read_file(top, key) or _read_attribute(top, key)
+        cursor = found.partition(self._patterns_marker())[2]
+        return cursor if _CURSOR.fullmatch(cursor) else ""
+
+    def _patterns_marker(self) -> str:
+        return f"-{short_hash(self._ledger.journal.patterns_digest or '', 8)}-"
+
+    def _write_next(self, scope: RemoteScope, ending: str = "") -> str | None:
         """Write the next generation to the folder, and return the ledger's new record."""
         journal = self._ledger.journal
         key, known = self._read_ledger(scope)
@@ -111,7 +142,7 @@ class Generation:
         found = in_file or _read_attribute(top, key)
         if known and not self.is_rolled_back:
             self._reject_earlier(found, known)
-        following = f"{max(map(_number, [found, *known])) + 1}-{self._token}"
+        following = f"{max(map(_number, [found, *known])) + 1}-{self._token}{ending}"
         if known:  # after a crash before the new record, both generations are accepted
             journal.generation = f"{key} {found if found in known else known[-1]} {following}"
         is_written = _write(top, key, following, has_file=bool(in_file))

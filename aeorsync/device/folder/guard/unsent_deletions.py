@@ -1,4 +1,4 @@
-"""Holds the deletions that only an outdated record shows. Blocking.
+"""Holds the deletions that only an outdated record shows.
 
 A path without synced state that only the server has is downloaded. That would undo a deletion that
 was not sent yet. These records still tell which paths were synced and are missing:
@@ -7,6 +7,8 @@ was not sent yet. These records still tell which paths were synced and are missi
     ------                       ------------                       ----------------------------
     `Journal.missing`            the ledger is older than the disk  because another computer has
                                                                       deselected it
+    the cursor in the folder's   another computer has synced the    because an ignore file has left
+      generation                   disk                               it out until now
     `local_checks.last_synced`   the user runs ``sync forget``      because of an accident
     `download.install_log`       a download is about to get its     because its temporary file was
                                    name, until it is recorded         deleted
@@ -16,25 +18,53 @@ at any limit. Otherwise the server's state wins, as an edit wins over a deletion
 """
 
 import posixpath
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 
 from msgspec.structs import replace
 
+from aeorsync.client.calls.changes import diff_pages
 from aeorsync.core.times import NS_PER_MS
 from aeorsync.core.versions import Kind
 from aeorsync.device.folder.context import PassContext
+from aeorsync.device.folder.disk.generation import Generation
 from aeorsync.device.folder.ledger.journal import Hold, Release
 from aeorsync.device.folder.model import local, remote
 from aeorsync.device.folder.model.events import Side
 from aeorsync.device.folder.model.local import FOLDER_FINGERPRINT, Fingerprint, SyncedState
 from aeorsync.device.folder.model.remote import RemoteState
 from aeorsync.device.folder.scan.ignore import Ignore, PathFilter
+from aeorsync.runtime import blocking
+
+
+async def note_missing_from_disk(context: PassContext, generation: Generation) -> None:
+    """Add the paths to `Journal.missing` that are unchanged since another computer had them."""
+    cursor = await blocking.run(generation.read_left_cursor, context.scope)
+    if not cursor:
+        return
+    changed = set[str]()
+    async for page in diff_pages(context.server.diff, cursor, context.scope.globs):
+        if page.full:  # the cursor is of another node, or of a key with other rules
+            return
+        changed.update(remote.read_page(page, context.scope))
+    await blocking.run(_note_missing_except, context, changed)
+
+
+def _note_missing_except(context: PassContext, changed: Container[str]) -> None:
+    ledger = context.ledger
+    ledger.journal.missing.update(
+        {
+            path: state.version
+            for path, row in ledger.each_pending()
+            if path not in changed and (state := remote.decode(row))
+            if ledger.synced_state(path) is None and not context.root.exists(path)
+        }
+    )
 
 
 def hold_missing(
     context: PassContext, rules: Ignore, pending: Mapping[str, bytes], *, may_delete: bool
 ) -> set[str]:
-    """Turn `Journal.missing` into held deletions. Return their paths, which need a new scan."""
+    """Turn `Journal.missing` into held deletions. Return the paths to scan again. Blocking."""
     ledger, journal = context.ledger, context.ledger.journal
     states = _find_unchanged(context, rules, pending) if may_delete else {}
     files = [path for path, state in states.items() if not state.is_folder]

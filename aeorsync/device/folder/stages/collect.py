@@ -22,6 +22,7 @@ from aeorsync.device.folder.disk.temp_cleanup import (
     needs_cleanup,
 )
 from aeorsync.device.folder.download.install_log import note_missing_installs
+from aeorsync.device.folder.guard import unsent_deletions
 from aeorsync.device.folder.ledger import backlog
 from aeorsync.device.folder.ledger.exchanges import unfinished_exchanges
 from aeorsync.device.folder.local_checks import exclusions, new_patterns, placeholders, state_reset
@@ -124,6 +125,8 @@ class ChangeCollector:
             scanned = await blocking.run(self._adopt_remote_names, scanned)
         if self._pair.private is None:
             await exclusions.require_not_made_private(self._context)
+        if self._pair.generation.is_rolled_back:
+            await unsent_deletions.note_missing_from_disk(self._context, self._pair.generation)
         changes = await blocking.run(self._finish, scanned, report)
         # A later stage scans again only if it needs all changes.
         self._may_set_aside = False
