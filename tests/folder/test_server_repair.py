@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.client.blocking import Client, PrivateFolder
 from aeorsync.client.calls.sync import SyncCalls
-from aeorsync.core.hashing import HASH_SIZE, chunk_id
+from aeorsync.core.hashing import HASH_SIZE, chunk_id, content_hash
 from aeorsync.core.paths import parse
 from aeorsync.core.reconcile import Direction
 from aeorsync.device.folder.disk import file_content
@@ -259,18 +259,6 @@ def test_a_copy_that_has_rotted_in_the_same_place_is_reported_and_gives_its_othe
     assert tail.content == photo[590_000:]
 
 
-def test_an_outdated_copy_is_not_sent(node: NodeProcess, ada: Person) -> None:
-    secret, newer = seeded_bytes(1000), seeded_bytes(1000)
-    ada.write("note", secret)
-    ada.sync()
-    node.put("/docs/note", newer)
-    rot(node.data, newer)
-    rot(node.data, secret)
-    unreadable_files(node)
-    ada.sync()
-    assert node.post("/blobs/check", hashes=[chunk_id(secret).hex()])["have"] == []
-
-
 def test_a_key_learns_nothing_about_damage_that_it_may_not_read(node: NodeProcess) -> None:
     secret = seeded_bytes(1000)
     node.put("/hidden/secret", secret)
@@ -326,3 +314,135 @@ def test_a_file_with_one_good_copy_is_served_again_whatever_happens_meanwhile(
         outcome = person.sync()
     assert not outcome.problems
     assert {name: node.read(f"/docs/{name}") for name in expected} == expected
+
+
+def old_contents(node: NodeProcess, path: str) -> list[bytes]:
+    with Client(node.url, node.key) as client:
+        return [client.read(path, version=one.version) for one in client.history(path).kept]
+
+
+@pytest.mark.parametrize("is_limited", [False, True], ids=["root key", "limited key"])
+@pytest.mark.parametrize("change", ["replaced", "deleted", "replaced and moved"])
+def test_a_damaged_version_is_sent_before_it_is_given_up(
+    node: NodeProcess, ada: Person, change: str, *, is_limited: bool
+) -> None:
+    film = seeded_bytes(LARGE)
+    if is_limited:
+        ada.token = key_with_rule(node, "/docs{,/**}", "crudl---")
+    ada.write("a/film", film)
+    ada.sync()
+    rot(node.data, film)
+    assert unreadable_files(node) == ["/docs/a/film"]
+    rot(node.data, film, LARGE // 2)  # the node has yet to notice this part
+    with Client(node.url, node.key) as client:
+        if change == "deleted":
+            client.delete("/docs/a/film")
+        else:
+            client.put("/docs/a/film", b"newer")
+        if change == "replaced and moved":
+            client.move("/docs/a", "/docs/b")
+    node.stop()
+    node.start()
+    assert not ada.sync().problems
+    files = [one.read_bytes() for one in ada.path.glob("*/film")]
+    assert files == ([] if change == "deleted" else [b"newer"])
+    assert film in old_contents(node, "/docs/a/film")
+
+
+@pytest.mark.parametrize("part", ["content", "header"])
+def test_a_damaged_private_version_is_sent_or_kept(
+    node: NodeProcess, tmp_path: Path, part: str
+) -> None:
+    diary, content = PrivateFolderSetup(node, "/diary", tmp_path), seeded_bytes(1000)
+    ada, bo = diary.add_device(), diary.add_device()
+    (ada.path / "day").write_bytes(content)
+    ada.sync()
+    bo.sync()
+    piece = node.request("GET", f"/blobs/{diary.chunks('day')[-1].hex()}").content
+    if part == "header":
+        with Client(node.url, node.key) as client:
+            (file,) = (one for one in client.diff().changes.files_added if one.size > 1000)
+        rot_first_reference(node, file.path)
+    else:
+        rot(node.data, piece)
+    with Client(node.url, node.key) as client:
+        private = PrivateFolder(client, "/diary", diary.key.secret)
+        (bo.path / "day").write_bytes(b"newer")
+        bo.sync()
+        unreadable_files(node)
+        problems = ada.sync().problems
+        if part == "header":  # which no device can write again
+            assert [one.path for one in problems] == ["day"]
+            assert (ada.path / "day").read_bytes() == content
+        else:
+            (old,) = private.history("/diary/day").kept
+            assert private.read("/diary/day", version=old.version) == content
+            assert not problems
+
+
+def test_a_damaged_side_is_sent_before_its_conflict_copy_is_removed(
+    node: NodeProcess, ada: Person, tmp_path: Path
+) -> None:
+    bo = Person(tmp_path / "bo", node, "/docs", NO_DELETE_LIMIT)
+    for person in (ada, bo):
+        person.write("plan", seeded_bytes(1000))
+    for person in (ada, bo, ada):
+        person.sync()
+    (copy,) = ada.path.glob("plan (conflict*")
+    loser = copy.read_bytes()
+    with Client(node.url, node.key) as client:
+        client.resolve("/docs/plan", "winner")
+    rot(node.data, loser)
+    unreadable_files(node)
+    assert not ada.sync().problems
+    assert not copy.exists()
+    assert loser in old_contents(node, "/docs/plan")
+
+
+def test_a_last_good_copy_that_cannot_be_sent_waits_alone_until_it_is_moved_out(
+    node: NodeProcess, ada: Person, tmp_path: Path
+) -> None:
+    photo = seeded_bytes(1000)
+    node.put("/docs/a/photo", photo)
+    node.put("/docs/note", b"old")
+    ada.token = key_with_rule(node, "/docs{,/**}", "-r--l---")
+    ada.sync()
+    rot(node.data, photo)
+    unreadable_files(node)
+    with Client(node.url, node.key) as client:
+        client.delete("/docs/a", recursive=True)
+    node.put("/docs/note", b"new")
+    for _ in range(2):
+        (problem,) = ada.sync().problems
+        assert (problem.path, "Move it out" in problem.message) == ("a/photo", True)
+    assert (ada.path / "note").read_bytes() == b"new"
+    assert (ada.path / "a/photo").rename(tmp_path / "saved").read_bytes() == photo
+    assert not ada.sync().problems
+    assert ada.names == ["note"]
+
+
+def test_a_key_learns_nothing_about_old_versions_that_it_may_not_read(node: NodeProcess) -> None:
+    secret = seeded_bytes(1000)
+    node.put("/hidden/secret", secret)
+    node.put("/hidden/secret", b"newer")
+    rot(node.data, secret)
+    unreadable_files(node)
+    held = [content_hash(secret).hex()]
+    with node.client(key_with_rule(node, "/docs{,/**}", "crudl---")) as limited:
+        assert limited.post("/sync/damaged", json={"held": held}).json()["needed"] == []
+        assert "damage" not in limited.post("/sync/diff", json={}).json()
+    assert node.post("/sync/damaged", held=held)["needed"] == held
+
+
+def test_a_purged_copy_is_not_sent(node: NodeProcess, ada: Person) -> None:
+    secret = seeded_bytes(1000)
+    ada.write("note", secret)
+    ada.sync()
+    rot(node.data, secret)
+    unreadable_files(node)
+    assert node.post("/sync/diff", include_needed=False)["damage"]
+    with Client(node.url, node.key) as client:
+        client.purge("/docs/note")
+    assert not ada.sync().problems
+    assert ada.names == []
+    assert node.post("/blobs/check", hashes=[chunk_id(secret).hex()])["have"] == []

@@ -319,6 +319,19 @@ def test_a_cached_file_repairs_its_rotted_copy_on_the_server(place):
 
 
 @plain_only
+def test_a_cached_file_repairs_the_version_that_was_replaced_on_the_server(place):
+    photo = seeded_bytes(300_000)
+    top, path = place.start({"photo": photo}), f"{place.root}/photo"
+    assert (top / "photo").read_bytes() == photo
+    old = place.server.stat(path).version
+    rot(place.node.data, photo)
+    assert place.node.post("/system/repair")["unreadable_files"] == [path]
+    place.server.put(path, b"newer")
+    wait_until(lambda: (top / "photo").read_bytes() == b"newer")
+    assert place.server.read(path, version=old) == photo
+
+
+@plain_only
 def test_a_remote_rename_of_most_files_is_not_a_mass_deletion(place):
     top = place.start({f"a/{number}": b"%d" % number for number in range(30)})
     place.server.move(f"{place.root}/a", f"{place.root}/b")

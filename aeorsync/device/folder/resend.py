@@ -6,16 +6,21 @@ from typing import Final
 
 from aeorsync.client.calls.uploads import compress_chunk
 from aeorsync.core.batches import split_into_batches
+from aeorsync.core.chunks.chunking import PLAIN
+from aeorsync.core.chunks.manifest import ReferenceListBuilder
+from aeorsync.device.folder.context import PassContext
 from aeorsync.device.folder.disk import file_content
-from aeorsync.device.folder.disk.root import SafeRoot, translate_disk_errors
+from aeorsync.device.folder.disk.root import DiskError, SafeRoot, translate_disk_errors
 from aeorsync.device.folder.model import local
+from aeorsync.device.folder.model.events import Noted
 from aeorsync.device.folder.model.local import ChunkRange
 from aeorsync.device.folder.model.remote import Server
-from aeorsync.errors import StaleError
+from aeorsync.errors import AeorError, DeniedError, DiskFullError, StaleError
 from aeorsync.runtime import blocking
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import MIB
 
+REPAIRED_MESSAGE: Final = "the server had lost a part of it, which was uploaded again"
 _BATCH_BYTES: Final = 4 * MIB
 _DIFFERS_MESSAGE: Final = (
     "that part has changed here too. Check the file, and save it again or replace it"
@@ -35,6 +40,37 @@ def read_chunk_list(root: SafeRoot, path: str, content: bytes) -> bytes:
     with root.open_parent(path) as (folder, name):
         _, found = file_content.read_file(folder, name)
     return found.chunks if found.hash == content else b""
+
+
+def explain_failure(error: AeorError) -> str:
+    """Return why a file could not be sent. An error that may pass is raised instead."""
+    if error.retry and not isinstance(error, DiskError | DiskFullError | StaleError):
+        raise error
+    return "this login may not upload it" if isinstance(error, DeniedError) else error.message
+
+
+async def send_lost_chunks(context: PassContext, path: str, chunks: bytes) -> None:
+    """Send the chunks of a file's packed list that the server lacks, and the list itself."""
+    if not chunks:
+        return
+    server, root = context.server, context.root
+    pieces = await blocking.run(_build_manifest, chunks) if root.chunking is PLAIN else {}
+    lacking = await server.check([*local.chunk_ids(chunks), *pieces])
+    if lacking_pieces := [compress_chunk(name, pieces[name]) for name in lacking & pieces.keys()]:
+        await server.send_chunks(lacking_pieces)
+    await send_from_file(server, root, path, chunks, lacking)
+    if lacking:
+        context.report(Noted(path, REPAIRED_MESSAGE))
+
+
+def _build_manifest(chunks: bytes) -> dict[bytes, bytes]:
+    """Return the pieces in which a node stores a long chunk list, by id."""
+    pieces: dict[bytes, bytes] = {}
+    builder = ReferenceListBuilder(pieces.__setitem__)
+    for one in local.chunk_ranges(chunks):
+        builder.add(one.id, one.size)
+    builder.finish()
+    return pieces
 
 
 async def send_from_file(

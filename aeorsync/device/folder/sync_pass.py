@@ -9,6 +9,7 @@ run in this order, and each takes the result of those before it:
     siblings   sends the moves to and from other synced folders (`stages.sibling_moves`)
     verify     corrects changes that are stale, lost or hidden from this user (`stages.verify`)
     plan       chooses the steps, and postpones those that wait (`stages.planning`)
+    offer      sends what a damaged server needs of the files to give up (`stages.last_copies`)
     report     tells the server which items have vanished (`moves.vanished`)
     guard      holds mass deletions until the user decides (`guard.deletion_guard`)
     order      lets deletions wait for the files that may replace them (`stages.waiting_deletions`)
@@ -221,12 +222,26 @@ class SyncPass:
                 if await self._repair_server():
                     return True
             raise
+        finally:
+            self._remember_damage()
         damage, is_full = self._context.remaining.server_damage, self._scan_scope.paths is None
         if damage is None or (damage == self._pair.handled_damage and not is_full):
             return needs_full_pass
         is_repaired = bool(damage) and await self._repair_server()
         self._pair.handled_damage = damage
         return needs_full_pass or is_repaired
+
+    def _remember_damage(self) -> None:
+        """Keep the server's report for passes that apply changes without reading any."""
+        if (damage := self._context.remaining.server_damage) is not None:
+            self._pair.is_server_damaged = bool(damage)
+
+    async def _offer_last_copies(self, plan: Plan) -> None:
+        self._remember_damage()
+        if self._pair.is_server_damaged and plan.has_steps and not self._options.dry_run:
+            from aeorsync.device.folder.stages.last_copies import offer_last_copies  # noqa: PLC0415  # rare
+
+            await offer_last_copies(self._pair, self._context, plan)
 
     async def _repair_server(self) -> bool:
         from aeorsync.device.folder.stages.repair import repair_server  # noqa: PLC0415  # rare
@@ -247,6 +262,7 @@ class SyncPass:
         plan = planned.plan
         if planned.doubtful_saves:
             await stale_saves.correct_bases(pair, plan, planned.doubtful_saves)
+        await self._offer_last_copies(plan)
         is_partial = plan.needs_full_pass
         if scan_scope.paths is None and not is_partial:
             pair.backlog.forget_dropped()

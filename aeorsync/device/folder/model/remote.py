@@ -110,6 +110,11 @@ class Server(Protocol):
     async def damaged_paths(self, folder: str) -> list[str]:
         """Return the files in a folder whose content the server has lost."""
 
+    async def find_damaged_versions(
+        self, versions: Iterable[str], contents: Iterable[bytes] = ()
+    ) -> set[str]:
+        """Return the version ids and hex content hashes of which the server knows lost parts."""
+
     async def send_chunks(
         self,
         chunks: Sequence[Chunk],

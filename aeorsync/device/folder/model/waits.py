@@ -76,6 +76,9 @@ NO_HEADER: Final = WaitReason(Step.REMOTE_CHANGE, Until.SERVER, ProblemReason.MI
 POSSIBLY_FORGED: Final = WaitReason(Step.REMOTE_CHANGE, Until.RETRY)
 FORGED: Final = WaitReason(Step.REMOTE_CHANGE, Until.USER, ProblemReason.FORGED)
 NOT_RECOVERED: Final = WaitReason(Step.REMOTE_CHANGE, Until.USER, ProblemReason.DISK)
+LAST_GOOD_COPY: Final = WaitReason(
+    Step.DOWNLOAD | Step.LOCAL_DELETE | Step.CONFLICT_UPDATE, Until.USER, ProblemReason.REFUSED
+)
 
 # Downloads that the disk cannot take
 OPEN_FILE: Final = WaitReason(Step.DOWNLOAD | Step.CONFLICT_UPDATE, Until.RETRY)

@@ -12,25 +12,23 @@ sent. A mount first turns a fully cached file into a local one. A file that this
 able to supply, but cannot, is a problem, so the folder is not in sync.
 """
 
-from typing import Final
-
-from aeorsync.client.calls.uploads import compress_chunk
-from aeorsync.core.chunks.chunking import PLAIN
-from aeorsync.core.chunks.manifest import ReferenceListBuilder
 from aeorsync.device.folder.context import PassContext
-from aeorsync.device.folder.disk.root import DiskError
 from aeorsync.device.folder.guard import holds
 from aeorsync.device.folder.model import local
 from aeorsync.device.folder.model.events import Noted, ProblemReason
 from aeorsync.device.folder.model.local import SyncedState
 from aeorsync.device.folder.on_demand.state import is_online
 from aeorsync.device.folder.pair import SyncPair
-from aeorsync.device.folder.resend import is_local_file, read_chunk_list, send_from_file
-from aeorsync.errors import AeorError, DeniedError, DiskFullError, StaleError
+from aeorsync.device.folder.resend import (
+    REPAIRED_MESSAGE,
+    explain_failure,
+    is_local_file,
+    read_chunk_list,
+    send_lost_chunks,
+)
+from aeorsync.errors import AeorError, StaleError
 from aeorsync.runtime import blocking
 from aeorsync.wire.blobs import CommitFile, CommitFileWithSizes, CommitRequest
-
-_REPAIRED_MESSAGE: Final = "the server had lost a part of it, which was uploaded again"
 
 
 async def repair_server(pair: SyncPair, context: PassContext) -> bool:
@@ -52,7 +50,7 @@ async def repair_server(pair: SyncPair, context: PassContext) -> bool:
             if await _commit_again(pair, path, supplied[path]):
                 left.remove(path)
                 context.stats.problems.pop(path, None)  # it may have passed for a forgery
-                context.report(Noted(path, _REPAIRED_MESSAGE))
+                context.report(Noted(path, REPAIRED_MESSAGE))
         except AeorError as error:
             _report_failure(context, path, error)
     return len(left) < len(supplied)
@@ -86,9 +84,7 @@ def _filter_chosen_copies(pair: SyncPair, paths: list[str]) -> list[str]:
 
 def _report_failure(context: PassContext, path: str, error: AeorError) -> None:
     """Report why a file could not be sent. An error that may pass ends the pass instead."""
-    if error.retry and not isinstance(error, DiskError | DiskFullError | StaleError):
-        raise error
-    reason = "this login may not upload it" if isinstance(error, DeniedError) else error.message
+    reason = explain_failure(error)
     text = f"the server has lost a part of it. Keep this copy, which could not be sent: {reason}"
     differs = isinstance(error, StaleError)  # for example because of disk damage
     context.report_problem(path, ProblemReason.REFUSED, text, is_symptom=differs)
@@ -98,9 +94,9 @@ async def _send_versions(pair: SyncPair, context: PassContext, path: str) -> byt
     """Send the lost chunks of a file and its conflict copies. Return the file's chunk list."""
     for copy_path, copy in (await blocking.run(pair.ledger.copies_of, path)).items():
         chunks = await blocking.run(read_chunk_list, pair.root, copy_path, copy.content)
-        await _send_lacking(context, copy_path, chunks)
+        await send_lost_chunks(context, copy_path, chunks)
     chunks = await blocking.run(_find_synced_chunks, pair, path)
-    await _send_lacking(context, path, chunks)
+    await send_lost_chunks(context, path, chunks)
     return chunks
 
 
@@ -111,29 +107,6 @@ def _find_synced_chunks(pair: SyncPair, path: str) -> bytes:
     if synced is None or not synced.is_file or is_online(synced) or not is_local_file(root, path):
         return b""
     return synced.chunks or read_chunk_list(root, path, synced.content)
-
-
-async def _send_lacking(context: PassContext, path: str, chunks: bytes) -> None:
-    if not chunks:
-        return
-    server, root = context.server, context.root
-    pieces = await blocking.run(_build_manifest, chunks) if root.chunking is PLAIN else {}
-    lacking = await server.check([*local.chunk_ids(chunks), *pieces])
-    if lacking_pieces := [compress_chunk(name, pieces[name]) for name in lacking & pieces.keys()]:
-        await server.send_chunks(lacking_pieces)
-    await send_from_file(server, root, path, chunks, lacking)
-    if lacking:
-        context.report(Noted(path, _REPAIRED_MESSAGE))
-
-
-def _build_manifest(chunks: bytes) -> dict[bytes, bytes]:
-    """Return the pieces in which a node stores a long chunk list, by id."""
-    pieces: dict[bytes, bytes] = {}
-    builder = ReferenceListBuilder(pieces.__setitem__)
-    for one in local.chunk_ranges(chunks):
-        builder.add(one.id, one.size)
-    builder.finish()
-    return pieces
 
 
 async def _commit_again(pair: SyncPair, path: str, chunks: bytes) -> bool:

@@ -1,11 +1,14 @@
 """``POST /sync/damaged``: lists the files whose content the node has lost, for clients to send.
 
 A client need not poll. Pages of changes and replies to its reports carry a *token* while any file
-is damaged, and the token changes with the list. Both cover only what the caller may read.
+or old version is damaged, and the token changes with the list of files. While there is a token, a
+client also asks about each copy that it is about to give up. All of this covers only what the
+caller may read.
 """
 
 from bisect import bisect_right
 from dataclasses import dataclass, field
+from functools import cache, partial
 from itertools import islice
 from typing import Final
 
@@ -17,8 +20,15 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import TreePath, is_inside, parse, to_key
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.state.damaged_files import DamagedFiles
+from aeorsync.node.api.state.damaged_versions import (
+    DamagedVersion,
+    DamagedVersions,
+    filter_visible,
+)
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.api.web.endpoint import Audience, Call, Json, Routes, json_response
+from aeorsync.node.storage.maintenance.scrub import read_whole_file
+from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.tree.views import is_system_key
 from aeorsync.runtime import blocking
 from aeorsync.wire.damaged import DamagedReply, DamagedRequest
@@ -35,8 +45,9 @@ class _ReadableDamage:
     """The damaged files that callers with the same rules may read."""
 
     of_files: object  # the result of `DamagedFiles.find` that they were selected from
+    of_versions: object  # and that of `DamagedVersions.find`
     paths: list[TreePath]
-    token: str
+    token: str | UnsetType
 
 
 @dataclass(slots=True)
@@ -53,6 +64,12 @@ async def list_damaged_files(call: Call) -> Json[DamagedReply]:
     """List the files whose content the node has lost."""
     permissions.require_login(call)
     request, node = await call.body(DamagedRequest), call.node
+    if request.held:
+        versions = await node.feature_state(DamagedVersions).find(node)
+        needed = await blocking.run(
+            _find_needed, node.repository, versions, set(request.held), call.caller.access
+        )
+        return json_response(DamagedReply([], needed=needed))
     folder = parse(request.path)
     readable = await _find_readable_damage(node, call.caller.access)
     paths = [] if readable is None else readable.paths
@@ -64,10 +81,26 @@ async def list_damaged_files(call: Call) -> Json[DamagedReply]:
     return json_response(DamagedReply(damaged, page[-1] if len(page) == _PATHS_PER_PAGE else None))
 
 
+def _find_needed(
+    repository: Repository, versions: list[DamagedVersion], held: set[str], access: Access
+) -> list[str]:
+    """Return the held versions that are damaged. Reading them reveals all that they lack."""
+
+    def held_names(one: DamagedVersion) -> set[str]:
+        return held & {one.version.id, one.version.content.hash.hex()}
+
+    needed: set[str] = set()
+    is_complete = cache(partial(read_whole_file, repository))
+    for one in filter_visible(repository, filter(held_names, versions), access):
+        if not is_complete(one.version.content):
+            needed |= held_names(one)
+    return sorted(needed)
+
+
 async def damage_token(call: Call) -> str | UnsetType:
-    """Return the token for a caller, unless none of its files is damaged."""
+    """Return the token for a caller, unless none of the versions that it may read is damaged."""
     readable = await _find_readable_damage(call.node, call.caller.access)
-    return readable.token if readable is not None and readable.paths else UNSET
+    return UNSET if readable is None else readable.token
 
 
 async def _find_readable_damage(node: Node, access: Access) -> _ReadableDamage | None:
@@ -75,21 +108,28 @@ async def _find_readable_damage(node: Node, access: Access) -> _ReadableDamage |
     if not damage.may_exist(node.repository, now_s):
         return None
     files = await blocking.run(damage.find, node.repository, now_s)
-    if not files:
+    if not damage.may_exist(node.repository, now_s):  # which that search has established
         return None
+    versions = await node.feature_state(DamagedVersions).find(node)
     selections = node.feature_state(_Selections).by_digest
     readable = selections.get(access.digest)
-    if readable is None or readable.of_files is not files:
-        readable = await blocking.run(_select_readable, files, access)
+    if readable is None or readable.of_files is not files or readable.of_versions is not versions:
+        readable = await blocking.run(_select_readable, node.repository, files, versions, access)
         selections[access.digest] = readable
     return readable
 
 
-def _select_readable(files: dict[str, set[bytes]], access: Access) -> _ReadableDamage:
+def _select_readable(
+    repository: Repository,
+    files: dict[str, set[bytes]],
+    versions: list[DamagedVersion],
+    access: Access,
+) -> _ReadableDamage:
     paths = [
         path
         for path in map(TreePath, files)
         if not is_system_key(to_key(path)) and access.may_read(path)
     ]
-    digest = content_hash("\0".join(paths).encode())
-    return _ReadableDamage(files, paths, digest[:_TOKEN_BYTES].hex())
+    token = content_hash("\0".join(paths).encode())[:_TOKEN_BYTES].hex()
+    has_damage = paths or any(filter_visible(repository, versions, access))
+    return _ReadableDamage(files, versions, paths, token if has_damage else UNSET)

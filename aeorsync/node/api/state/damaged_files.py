@@ -31,7 +31,7 @@ _MAX_COMPARED_ENTRIES: Final = 1000
 _REUSE_S_PER_CHUNK: Final = 1e-4
 _MIN_CHUNKS_FOR_REUSE: Final = 10_000
 """After a loss of so many chunks, a result is reused for a time that grows with their number."""
-_SHARED_REUSE_S: Final = 1.0
+SHARED_REUSE_S: Final = 1.0
 """A shared store does not know what its other processes have found, and asking takes a query."""
 
 
@@ -69,7 +69,7 @@ class DamagedFiles:
         self._reuse_until_s = self._healthy_until_s = -math.inf
 
     def may_exist(self, repository: Repository, now_s: float) -> bool:
-        """Whether `find` may return any file. Never blocks."""
+        """Whether any file or old version may be damaged. Never blocks."""
         may_be_lost = repository.lost_chunks.may_exist and now_s >= self._healthy_until_s
         return bool(self._files) or may_be_lost or repository.placement.has_lost_packs
 
@@ -116,8 +116,8 @@ class DamagedFiles:
         has_lost_packs = repository.placement.has_lost_packs
         if not (recorded or needed or has_lost_packs):
             self._walk = None
-        if not needed and repository.store.is_shared:
-            self._healthy_until_s = now_s + _SHARED_REUSE_S
+        if not (recorded or needed) and repository.store.is_shared:
+            self._healthy_until_s = now_s + SHARED_REUSE_S
         if len(needed) >= _MIN_CHUNKS_FOR_REUSE:
             self._reuse_until_s = now_s + len(needed) * _REUSE_S_PER_CHUNK
         # The store forgets a lost chunk after a week. Record it again while a file needs it, or

@@ -191,6 +191,10 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         body, chunk_ids = await with_recovery(call.node, page)
     else:
         body, chunk_ids = await with_async_recovery(call.node, partial(call.run_queued, page))
+        # The page may have a restore that has just found the version that it replaces damaged.
+        if damage is UNSET and (damage := await damage_token(call)):
+            marked = partial(call.run_queued, partial(page, damage=damage))
+            body, chunk_ids = await with_async_recovery(call.node, marked)
     call.memory.reserve(len(body))
     await call.node.files.chunk_access.allow_temporarily(reader_filter.effective_access, chunk_ids)
     headers = {}

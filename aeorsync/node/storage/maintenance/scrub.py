@@ -11,18 +11,23 @@ checks more, but requires a stopped node.
 from collections.abc import Callable, Iterator
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
-from itertools import chain, islice
+from itertools import chain, groupby, islice
 
 from aeorsync.core.dicts import group_pairs
 from aeorsync.core.hashing import node_id
-from aeorsync.core.paths import from_key
+from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.tree.nodes import EMPTY_ROOT
-from aeorsync.core.versions import decode_entry, references
+from aeorsync.core.versions import Content, Version, decode_entry, references
 from aeorsync.errors import CorruptError
+from aeorsync.node.storage.commit.replaced_versions import past_versions
 from aeorsync.node.storage.content.files import FileReader, LostChunkError, NonQuarantiningSource
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.snapshots.snapshots import retained_trees
-from aeorsync.node.storage.store.checking import check_in_order, quarantine_indexed
+from aeorsync.node.storage.store.checking import (
+    check_in_order,
+    find_damaged_chunks,
+    quarantine_indexed,
+)
 from aeorsync.node.storage.tree.snapshot_records import history_owner_key
 from aeorsync.node.storage.tree.views import is_system_key
 from aeorsync.runtime.progress import Progress, ignore_progress
@@ -90,26 +95,19 @@ def find_unreadable_files(repository: Repository, limit: int) -> dict[str, set[b
 
 def find_files_with_chunks(repository: Repository, ids: AbstractSet[bytes]) -> list[str]:
     """Return up to `MAX_FILES` current files that contain one of the chunks. Reads no content."""
-    found, start = list[str](), b""
-    while len(found) < MAX_FILES:
-        with repository.view() as view:
-            items = list(islice(view.live_items(start), _STEP))
-        if not items:
-            break
-        for key, data in items:
-            if not (is_system_key(key) or ids.isdisjoint(_list_chunks(repository, data))):
-                found.append(from_key(key))
-        start = items[-1][0] + b"\0"
-    return found[:MAX_FILES]
+    found = (
+        from_key(key)
+        for key, data in _list_live_entries(repository)
+        if not (is_system_key(key) or ids.isdisjoint(_list_chunks(repository, data)))
+    )
+    return list(islice(found, MAX_FILES))
 
 
 def find_history_with_chunks(repository: Repository, ids: AbstractSet[bytes]) -> list[str]:
     """Describe up to `MAX_FILES` past files that contain one of the chunks. Reads no content."""
     in_snapshots = (
-        f"{from_key(key)} ({tree.name})"
-        for tree in retained_trees(repository)
-        if not tree.is_tombstone_tree and repository.has_trees((tree.root, EMPTY_ROOT))
-        for key, data in _entries_only_in(repository, tree.root)
+        f"{from_key(key)} ({name})"
+        for name, key, data in _list_snapshot_entries(repository)
         if not (is_system_key(key) or ids.isdisjoint(_list_chunks(repository, data)))
     )
     old_versions = (
@@ -121,11 +119,40 @@ def find_history_with_chunks(repository: Repository, ids: AbstractSet[bytes]) ->
     return list(dict.fromkeys(islice(chain(in_snapshots, old_versions), MAX_FILES)))
 
 
-def _entries_only_in(repository: Repository, root: bytes) -> Iterator[tuple[bytes, bytes]]:
-    with repository.view() as view:
-        for key, _, data in repository.diff_trees(view.head.root, root):
-            if data is not None:
-                yield key, data
+def list_kept_files(repository: Repository) -> Iterator[tuple[TreePath, Version]]:
+    """Yield the current files first and the old versions last, so a commit can hide none."""
+    in_snapshots = ((key, data) for _, key, data in _list_snapshot_entries(repository))
+    for key, data in chain(_list_live_entries(repository), in_snapshots):
+        if not is_system_key(key):
+            versions = decode_entry(data).versions
+            yield from ((from_key(key), one) for one in versions if one.is_live_file)
+    for owner, _ in groupby(history_owner_key(key) for key, _ in _list_tombstones(repository)):
+        if not is_system_key(owner):
+            path = from_key(owner)
+            with repository.view() as view:
+                old = [past.version for past in past_versions(view, path)]
+            yield from ((path, one) for one in old if one.is_file)
+
+
+def _list_live_entries(repository: Repository) -> Iterator[tuple[bytes, bytes]]:
+    start = b""
+    while True:
+        with repository.view() as view:
+            items = list(islice(view.live_items(start), _STEP))
+        if not items:
+            return
+        yield from items
+        start = items[-1][0] + b"\0"
+
+
+def _list_snapshot_entries(repository: Repository) -> Iterator[tuple[str, bytes, bytes]]:
+    """Yield the entries of snapshots and forks that are not current, each with its tree's name."""
+    for tree in retained_trees(repository):
+        if not tree.is_tombstone_tree and repository.has_trees((tree.root, EMPTY_ROOT)):
+            with repository.view() as view:
+                for key, _, data in repository.diff_trees(view.head.root, tree.root):
+                    if data is not None:
+                        yield tree.name, key, data
 
 
 def _list_tombstones(repository: Repository) -> Iterator[tuple[bytes, bytes]]:
@@ -209,17 +236,28 @@ def _list_chunks(
     repository: Repository, data: bytes, *, with_deleted: bool = False
 ) -> Iterator[bytes]:
     """Yield the chunks of an entry's files, and their lost manifest pieces."""
-    reader = FileReader(NonQuarantiningSource(repository.store))
     for version in decode_entry(data).versions:
-        if not (version.is_file if with_deleted else version.is_live_file):
-            continue
-        try:
-            yield from (name for _, name, _ in reader.references(version.content))
-        except LostChunkError:
-            content = version.content
-            yield from _list_around_gaps(reader, content.refs, content.depth, set())
-        except CorruptError:
-            continue  # `verify` reports invalid chunk lists
+        if version.is_file if with_deleted else version.is_live_file:
+            yield from list_file_chunks(repository, version.content)
+
+
+def list_file_chunks(repository: Repository, content: Content) -> Iterator[bytes]:
+    """Yield the chunks of a file, and its lost manifest pieces."""
+    reader = FileReader(NonQuarantiningSource(repository.store))
+    try:
+        yield from (name for _, name, _ in reader.references(content))
+    except LostChunkError:
+        yield from _list_around_gaps(reader, content.refs, content.depth, set())
+    except CorruptError:
+        return  # `verify` reports invalid chunk lists
+
+
+def read_whole_file(repository: Repository, content: Content) -> bool:
+    """Read all local chunks of a file, and record all damage. Return whether it is complete."""
+    store = repository.store
+    lacking = find_damaged_chunks(store, set(list_file_chunks(repository, content)))
+    quarantine_indexed(store, lacking)
+    return not (lacking and store.missing(lacking))
 
 
 def _list_around_gaps(
