@@ -48,8 +48,8 @@ _LEFT_OUT_ADVICE: Final = (
     "To overwrite it with the server's state:",
 )
 _REPLACE_ADVICE: Final = (
-    "To get the server's state of such a path, move it out of the folder or",
-    "delete it, then run this command again.",
+    "To get the server's state of such a path, move it out of the folder, then run",
+    "this command again. It may be the only copy of that version.",
 )
 
 
