@@ -128,13 +128,8 @@ class PushReceiver:
         unfinished = self._unfinished.pop(sender, None)
         if unfinished is not None and unfinished.is_large:
             await blocking.run(unfinished.finish)
-        knowledge = offer.header.knowledge
-        takes_everything = not (policy.sync_paths or policy.excludes or complete.problems)
-        if knowledge is not None and takes_everything and is_valid_knowledge(knowledge):
-            await blocking.run(repository.add_knowledge, dict(knowledge))
-        offered = offer.header.offered
-        if offered is not None and not complete.problems and is_valid_knowledge(offered):
-            await blocking.run(record_offer, repository, sender, offered)
+        if not complete.problems:
+            await _record_vectors(repository, offer, policy)
         failed_paths = [from_key(key) for key in complete.failed_keys[: limits.MAX_WAITING_PATHS]]
         return replace(
             reply,
@@ -248,6 +243,16 @@ class PushReceiver:
         self._expected.pop(_stream_of(header), None)
         if names:
             self._expected[_stream_of(header)] = frozenset(names)
+
+
+async def _record_vectors(repository: Repository, offer: Offer, policy: PushPolicy) -> None:
+    """Record what this node knows, and was offered, once an offer has been applied in full."""
+    knowledge, offered = offer.header.knowledge, offer.header.offered
+    takes_everything = not (policy.sync_paths or policy.excludes)
+    if knowledge is not None and takes_everything and is_valid_knowledge(knowledge):
+        await blocking.run(repository.add_knowledge, dict(knowledge))
+    if offered is not None and is_valid_knowledge(offered):
+        await blocking.run(record_offer, repository, offer.header.node_id, offered)
 
 
 def _stream_of(header: OfferHeader) -> tuple[int, bool]:
