@@ -145,6 +145,41 @@ def test_deleting_leftovers_spares_an_edit_that_kept_the_date(a: Person, b: Pers
     assert delete_leftovers(b).kept == ["junk"]
 
 
+@pytest.mark.parametrize("is_private", [False, True])
+@pytest.mark.parametrize("top", ["", "d"])
+def test_deleting_leftovers_spares_an_edit_that_was_never_sent(a, b, diary, top, is_private):
+    if is_private:
+        a, b = diary.add_device(), diary.add_device()
+    for path in ("keep", "d/copy", "d/edited"):
+        a.write(path, path)
+    sync(a, b)
+    b.write("d/edited", "only here")
+    set_date(b, "d/edited", days=-1)
+    shutil.rmtree(a.path / "d")
+    a.sync()
+    delete_ledger(b)
+    assert_mentions(b.sync().problems[0].message, "cannot restore")
+    result = delete_leftovers(b, top)
+    assert (result.paths, result.kept, result.unrestorable) == (["d/copy"], [], ["d/edited"])
+    assert (b.path / "d/edited").read_text() == "only here"
+    assert withheld(b.sync()) == ["d"]
+    assert delete_leftovers(b, "d/edited").paths == ["d/edited"]
+
+
+def test_deleting_leftovers_spares_a_file_whose_content_the_server_has_lost(a, b) -> None:
+    delete_and_rename(a, b)
+    delete_ledger(b)
+    look_up = SyncCalls.deleted_versions
+
+    async def respond(self: SyncCalls, request: TrashRequest) -> TrashReply:
+        reply = await look_up(self, request)
+        return replace(reply, restorable=[x for x in reply.restorable if "junk" not in x])
+
+    with patch.object(SyncCalls, "deleted_versions", respond):
+        b.sync()
+    assert delete_leftovers(b).unrestorable == ["junk"]
+
+
 def test_a_leftover_that_the_server_has_again_is_synced_and_not_deleted(a, b) -> None:
     delete_and_rename(a, b)
     delete_ledger(b)
@@ -166,7 +201,8 @@ def test_the_stale_copies_of_an_older_ledger_are_withheld(a: Person, b: Person) 
         ledger.journal.stale_copies.update(dict.fromkeys(paths, ("/old/stale", "1")))
     outcome = b.sync()
     assert (withheld(outcome), outcome.changes) == (["old"], 0)
-    assert delete_leftovers(b).paths == ["old"]
+    assert delete_leftovers(b).unrestorable == ["old/stale"]
+    b.delete("old")
     assert not b.sync().problems
 
 
@@ -616,7 +652,8 @@ def test_the_conflict_copies_of_a_leftover_share_its_fate(a: Person, b: Person) 
     b.sync(Options(include=("keep",)))
     a.root_request("POST", "/system/purges", json={"path": f"{a.remote}/d"})
     assert withheld(b.sync()) == withheld(b.sync()) == ["d"]
-    assert delete_leftovers(b).kept == []
+    for path in (*delete_leftovers(b).unrestorable, "d"):
+        assert delete_leftovers(b, path).kept == []
     assert (b.sync().problems, b.status().conflicts, b.names) == ((), (), ["keep"])
 
 
@@ -685,6 +722,19 @@ def test_a_deleted_repository_with_new_commits_stays_whole(a, b, repository: Pat
     for place in (repository, a.path / "r"):
         git(place, "fsck --strict")
         assert commit_subjects(place) == ["two", "one"]
+
+
+def test_deleting_leftovers_spares_all_of_a_repository_or_none(a, b, repository: Path) -> None:
+    a.delete("r")
+    a.sync()
+    head = git(repository, "rev-parse HEAD").strip()
+    purged = f"{a.remote}/r/.git/objects/{head[:2]}/{head[2:]}"
+    a.root_request("POST", "/system/purges", json={"path": purged})
+    delete_ledger(b)
+    b.sync()
+    assert "r/.git/HEAD" in delete_leftovers(b).unrestorable
+    git(repository, "fsck --strict")
+    assert commit_subjects(repository) == ["one"]
 
 
 def test_a_deleted_branch_stays_deleted_and_its_objects_stay(a: Person, b: Person) -> None:

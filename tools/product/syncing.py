@@ -1,5 +1,6 @@
 """Syncs a laptop, checks convergence, and records the uploads in the model."""
 
+import json
 import re
 import subprocess
 import time
@@ -205,12 +206,21 @@ def _decide_leftovers(world: World, laptop: Laptop, outcome: SyncOutcome) -> set
         versions = versions_in(disk, top)
         unwanted = {path for _, path in versions - wanted} if versions & wanted else {top}
         for path in sorted(unwanted):
-            laptop.account.run("sync", "release", _DELETE_WITHHELD, laptop.folder / path)
+            _delete_withheld(laptop, path)
         if versions & wanted:
             laptop.account.run("sync", "release", "--withheld", laptop.folder / top)
         laptop.chosen |= hashes_of(versions & wanted)
     world.questions[WITHHELD] += 1
     return disk.tree.keys() - laptop.tree().tree.keys()
+
+
+def _delete_withheld(laptop: Laptop, path: str) -> None:
+    """Delete the leftovers at a path. Those that the server cannot restore must each be named."""
+    command = "sync", "release", "--json", _DELETE_WITHHELD
+    done = laptop.account.run(*command, laptop.folder / path)
+    spared = json.loads(done.stdout or "{}").get("deleted", {}).get("unrestorable", [])
+    for one in (*spared, laptop.folder / path) if spared else ():
+        laptop.account.run(*command, one)
 
 
 def _drop_deselected_deletions(laptop: Laptop) -> None:

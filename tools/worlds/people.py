@@ -247,7 +247,9 @@ class Person:
         alive = {one.place for one in self.truth.alive}
         for top in tops:
             wanted = {one for one in self._below(top) if (self.read(one), one) in alive}
-            for path in sorted({*self._below(top)} - wanted) if wanted else [top]:
+            # What the server cannot restore is deleted only by its own name.
+            unwanted = sorted({*self._below(top)} - wanted)
+            for path in unwanted if wanted else (*unwanted, top):
                 self.run("sync", "release", "--delete-withheld", str(self.at(path)))
             self.run("sync", "release", "--withheld", str(self.at(top)))
         return bool(tops)

@@ -34,7 +34,7 @@ def ask_about_leftovers(folder: SyncFolder) -> bool:
         print_notice(f"  {escape_unprintable(path)}")
     if len(paths) > _MAX_SHOWN:
         print_notice(f"  and {len(paths) - _MAX_SHOWN} more; see aeorsync sync status")
-    print_notice("If you delete them here, the server may have no copy to restore.")
+    print_notice("If you delete them here, files that the server cannot restore are kept.")
     answer = ""
     while answer not in _ANSWERS:
         question = "Upload them, delete them here, or decide later? (upload/delete/later)"
@@ -46,5 +46,8 @@ def ask_about_leftovers(folder: SyncFolder) -> bool:
             leftover_answers.upload_leftovers(ledger)
         else:
             result = leftover_answers.delete_leftovers(folder.local, ledger)
-            warn_of_kept(folder.local / path for path in result.kept)
+            warn_of_kept(
+                [folder.local / path for path in result.kept],
+                [folder.local / path for path in result.unrestorable],
+            )
     return True

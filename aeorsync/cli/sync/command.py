@@ -172,7 +172,8 @@ def sync(  # noqa: PLR0913  # one parameter a flag
     aeorsync sync release --withheld PATH allows the upload of files at or below PATH that someone
     else would have exposed, by removing their ignore rule or by moving a folder. A folder without
     sync state also withholds files that may have been deleted on the server. To delete those
-    instead, use --delete-withheld.
+    instead, use --delete-withheld. It keeps a file that the server cannot restore, unless PATH is
+    that file.
 
     aeorsync sync release LOCAL with --keep-path or --follow-path decides where syncing continues
     if the remote folder was moved and a new one has taken its name.

@@ -2,7 +2,7 @@
 
 import json
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -12,6 +12,7 @@ from aeorsync.cli.printing import print_warning
 from aeorsync.cli.sync.records import describe_release_time
 from aeorsync.config.folders import parse_local
 from aeorsync.config.values import Exit, RawValue
+from aeorsync.core.plurals import format_count
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.ledger.registry import FolderRecord, StatusRecord
 from aeorsync.device.folder.model import local
@@ -20,6 +21,7 @@ from aeorsync.device.service.user_records import user_registry
 from aeorsync.runtime.redact import redact
 
 _ADVICE: Final = "aeorsync sync status lists the withheld paths"
+_MAX_LISTED: Final = 20
 
 
 def release_withheld(text: str | None, *, as_json: bool) -> None:
@@ -30,7 +32,7 @@ def release_withheld(text: str | None, *, as_json: bool) -> None:
 def delete_withheld(text: str | None, *, as_json: bool) -> int:
     """Delete the withheld leftovers at or below a local path. Return the exit code."""
     path, folders = _find_folders(text)
-    deleted, kept = list[str](), list[str]()
+    deleted, kept, unrestorable = list[str](), list[str](), list[str]()
     for root, record, _ in folders:
         if record.has_ledger:
             with Ledger(record.ledger) as ledger:
@@ -38,28 +40,44 @@ def delete_withheld(text: str | None, *, as_json: bool) -> int:
                 result = leftover_answers.delete_leftovers(root, ledger, inner)
             deleted += (str(root / one) for one in result.paths)
             kept += (str(root / one) for one in result.kept)
-    if not (deleted or kept):
+            unrestorable += (str(root / one) for one in result.unrestorable)
+    if not (deleted or kept or unrestorable):
         raise UsageError(
             f"nothing at or below {redact(str(path))} is withheld because the server may have"
             f" deleted it, so nothing was changed; {_ADVICE}"
         )
     if as_json:
         fields = {"local": str(path), "count": len(deleted), "paths": deleted, "kept": kept}
+        fields["unrestorable"] = unrestorable
         print(json.dumps({"deleted": fields}))  # noqa: T201 - this line is the product
     else:
         for one in deleted:
             print(f"deleted {redact(one)}")  # noqa: T201
-        warn_of_kept(kept)
-    return Exit.PROBLEMS if kept else Exit.OK
+        warn_of_kept(kept, unrestorable)
+    return Exit.PROBLEMS if kept or unrestorable else Exit.OK
 
 
-def warn_of_kept(paths: Iterable[str | Path]) -> None:
+def warn_of_kept(changed: Iterable[str | Path], unrestorable: Sequence[str | Path]) -> None:
     """Name the leftovers that were not deleted."""
-    for path in paths:
+    for path in changed:
         print_warning(
             f"{redact(str(path))} was changed or holds other files, so it stays withheld. Check"
             " it, and delete it yourself."
         )
+    if not unrestorable:
+        return
+    print_warning(
+        f"Kept {format_count(len(unrestorable), 'file')} that the server cannot restore:"
+    )
+    for path in unrestorable[:_MAX_LISTED]:
+        print_warning(f"  {redact(str(path))}")
+    if len(unrestorable) > _MAX_LISTED:
+        more = len(unrestorable) - _MAX_LISTED
+        print_warning(f"  and {more} more; --delete-withheld with --json lists them")
+    print_warning(
+        "Such a file may be an unsent edit or the last copy. Check it. Then upload it\n"
+        "with aeorsync sync release --withheld, or delete it yourself."
+    )
 
 
 def _find_folders(text: str | None) -> tuple[Path, list[tuple[Path, FolderRecord, StatusRecord]]]:

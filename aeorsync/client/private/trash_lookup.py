@@ -22,7 +22,10 @@ from aeorsync.wire.trash import DeletedPath, DeletedVersion, TrashReply, TrashRe
 
 
 class PrivateTrashLookup:
-    """Looks up deleted paths in a private folder. All paths are absolute and unencrypted."""
+    """Looks up deleted paths in a private folder.
+
+    All paths are absolute and unencrypted, except ``kept_at``, which callers only send back.
+    """
 
     def __init__(
         self,
@@ -41,7 +44,7 @@ class PrivateTrashLookup:
     async def look_up(self, request: TrashRequest) -> TrashReply:
         """Look up the request's paths like `SyncCalls.deleted_versions`."""
         paths = await blocking.run(self._by_encrypted_path, request.paths)
-        reply = await self._calls.deleted_versions(TrashRequest(list(paths)))
+        reply = await self._calls.deleted_versions(TrashRequest(list(paths), request.versions))
         items = [one for one in reply.items if one.path in paths]
         if items:
             await self._deletion_records.refresh()
@@ -51,6 +54,7 @@ class PrivateTrashLookup:
         forgotten_before = await self._forgotten_before(reply) if paths else 0
         return TrashReply(
             decrypted,
+            reply.restorable,
             is_joining=reply.is_joining,
             is_lagging=reply.is_lagging,
             forgotten_before=forgotten_before,
@@ -76,7 +80,7 @@ class PrivateTrashLookup:
     def _decrypt_item(self, path: str, item: DeletedPath) -> DeletedPath:
         versions = list(self._authentic_versions(path, item))
         deleted_at = item.deleted_at if versions or not item.versions else None
-        return replace(item, path=path, kept_at=path, versions=versions, deleted_at=deleted_at)
+        return replace(item, path=path, versions=versions, deleted_at=deleted_at)
 
     def _authentic_versions(self, path: str, item: DeletedPath) -> Iterator[DeletedVersion]:
         deleted, inner = self._deletion_records.deleted_history(path), path[len(self._root) + 1 :]

@@ -103,7 +103,8 @@ def test_a_purged_old_version_does_not_return_as_a_conflict(run, sync, client, t
     run("purge", f"{top}/notes", "--old-versions", "--yes")
     run("sync", "forget", "home")
     assert "--delete-withheld" in sync(code=Exit.PROBLEMS)
-    run("sync", "release", "--delete-withheld", "home")
+    run("sync", "release", "--delete-withheld", "home", code=Exit.PROBLEMS)
+    run("sync", "release", "--delete-withheld", "home/notes")
     sync()
     assert Path("home/notes").read_bytes() == client.read(f"{top}/notes") == b"newer"
     assert client.purge(top, old_versions=True, dry_run=True)["contents"] == 0

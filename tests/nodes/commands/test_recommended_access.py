@@ -1,5 +1,6 @@
 """The commands that messages recommend for keys, logins and private folders work as printed."""
 
+import os
 import re
 import shutil
 import subprocess
@@ -167,6 +168,30 @@ def test_a_used_console_link_is_replaced_by_the_recommended_command(
         return second
 
     sign_in(*find_recommended_command(sign_in("console").json()["error"], "console"))
+
+
+def test_an_unsent_edit_among_leftovers_is_deleted_only_by_its_own_name(
+    run: Run, node: NodeProcess, plain: str
+) -> None:
+    sync = "sync", "my taxes", node.url + quote(plain)
+    for name in ("copy", "edited", "renamed"):
+        node.put(f"{plain}/d/{name}")
+    run(*sync)
+    run("sync", "forget", "my taxes")
+    edited = Path("my taxes/d/edited")
+    edited.write_text("only here")
+    os.utime(edited, (0, 0))
+    for name in ("copy", "edited", "renamed"):
+        node.delete(f"{plain}/d/{name}")
+    withheld = run(*sync, code=Exit.PROBLEMS)
+    assert b"cannot restore" in b" ".join(withheld.stdout.split() + withheld.stderr.split())
+    Path("my taxes/d/renamed").rename("renamed")
+    delete = "sync", "release", "--delete-withheld"
+    done = run(*delete, "my taxes", code=Exit.PROBLEMS)
+    assert done.stdout.decode().splitlines() == [f"deleted {Path('my taxes/d/copy').absolute()}"]
+    assert (b"d/edited" in done.stderr, edited.read_text()) == (True, "only here")
+    run(*delete, str(edited))
+    assert not edited.exists()
 
 
 def test_leftovers_are_deleted_by_the_recommended_command(

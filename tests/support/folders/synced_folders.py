@@ -271,10 +271,10 @@ class RandomEditModel:
         self.log.append(f"{self.people.index(who)} {text}")
 
 
-def delete_leftovers(who: SyncedFolder) -> leftover_answers.DeletedLeftovers:
+def delete_leftovers(who: SyncedFolder, path: str = "") -> leftover_answers.DeletedLeftovers:
     """Do what ``sync release --delete-withheld`` does."""
     with Ledger(who.ledger) as ledger:
-        return leftover_answers.delete_leftovers(who.path, ledger)
+        return leftover_answers.delete_leftovers(who.path, ledger, path)
 
 
 def delete_ledger(who: SyncedFolder) -> None:

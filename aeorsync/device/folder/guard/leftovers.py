@@ -25,6 +25,9 @@ something in it is uploaded.
 A file is not a leftover if the ledger shows that the user put it there: both sides had deleted the
 path, or the file was written after the last full pass. Nor is a file that is withheld already.
 
+A leftover may be an unsent edit, or the last copy of a file. It is recorded as *restorable* only
+if the server has a readable version with the same content (`plan.leftover_answers`).
+
 A crash repeats the search, since the transaction that withholds the leftovers also ends the fresh
 start. A pass whose key has no access to the folder begins it again.
 """
@@ -104,7 +107,9 @@ class LeftoverFinder:
             require_history(reply)
             # The server lists a path that it has only if it has purged versions of it.
             new += (path for path in conflicting if path in deleted)
-            leftovers = await blocking.run(self._withhold_leftovers, new, reply, deleted)
+            leftovers = await blocking.run(self._select_leftovers, new, reply, deleted)
+            restorable = await self._find_restorable(leftovers, deleted)
+            await blocking.run(self._withhold_leftovers, leftovers, restorable)
         purged = sorted(path for path in deleted.keys() - leftovers if deleted[path].is_purged)
         if purged and self._options.direction is not Direction.PULL:
             self._report_purged(await blocking.run(self._outside_private_folders, purged))
@@ -183,12 +188,54 @@ class LeftoverFinder:
             for spelling in unicode_spellings(f"/{path}")
         }
 
+    async def _find_restorable(
+        self, leftovers: AbstractSet[str], deleted: Mapping[str, DeletedPath]
+    ) -> set[str]:
+        """Return the leftovers that can be deleted without a loss."""
+        changes = {path: self._local_changes[path] for path in leftovers}
+        files = {path: change for path, change in changes.items() if _is_file_or_symlink(change)}
+        items = {path: deleted[path] for path in files if path in deleted}
+        versions = await blocking.run(self._find_equal_versions, items)
+        wanted = {items[path].kept_at: version for path, version in versions.items()}
+        restorable = set(filter(program_files.is_git_bookkeeping, files))
+        if wanted:
+            reply = await self._context.server.deleted_versions(TrashRequest(versions=wanted))
+            proven = {(kept_at, wanted.get(kept_at)) for kept_at in reply.restorable}
+            restorable.update(x for x in versions if (items[x].kept_at, versions[x]) in proven)
+        # Deleting only a part of a git repository would break it.
+        repositories = {
+            directory
+            for path in files.keys() - restorable
+            for directory in local.ancestors_and_root(path)
+            if all(local.join(directory, name) in leftovers for name in ("HEAD", "objects"))
+        }
+        return {x for x in restorable if repositories.isdisjoint(local.ancestors_and_root(x))}
+
     # Deciding; all of it is blocking
 
-    def _withhold_leftovers(
+    def _find_equal_versions(self, deleted: Mapping[str, DeletedPath]) -> dict[str, str]:
+        """Return the IDs of the retained versions that equal the local files and symlinks."""
+        self._read_files(deleted)
+        return {
+            path: version
+            for path, item in deleted.items()
+            if (version := _find_equal_version(self._local_changes[path], item))
+        }
+
+    def _read_files(self, deleted: Mapping[str, DeletedPath]) -> None:
+        """Add the contents to the changes of those files that have versions to compare with."""
+        files = {
+            path: self._local_changes[path]
+            for path, item in deleted.items()
+            if item.versions and remote.is_file(self._local_changes[path].fingerprint)
+        }
+        for path, content in read_contents(self._context, files).items():
+            self._local_changes[path] = replace(files[path], content=content, is_unread=False)
+
+    def _select_leftovers(
         self, new: list[str], reply: TrashReply, deleted: dict[str, DeletedPath]
     ) -> set[str]:
-        """Withhold the leftovers among the ``new`` paths, and end the fresh start. Return them."""
+        """Return the leftovers among the ``new`` paths."""
         ledger = self._context.ledger
         if self._withhold_converted(deleted):
             is_withheld = withheld.withheld_predicate(ledger)
@@ -200,7 +247,11 @@ class LeftoverFinder:
             suspects.update(path for path in new if self._may_be_forgotten(path, reply))
         added, spared = self._keep_repositories_whole(suspects)
         candidates = set(new) - spared
-        leftovers = self._add_directories((suspects | added) & candidates, candidates)
+        return self._add_directories((suspects | added) & candidates, candidates)
+
+    def _withhold_leftovers(self, leftovers: AbstractSet[str], restorable: set[str]) -> None:
+        """Withhold the leftovers, and end the fresh start."""
+        ledger = self._context.ledger
         fingerprints = {
             path: fingerprint
             for path in leftovers
@@ -208,9 +259,8 @@ class LeftoverFinder:
         }
         with ledger.transaction(durable=bool(leftovers)):
             fingerprints |= self._drop_conflicts(leftovers)
-            withheld_paths.add_leftovers(ledger, fingerprints)
+            withheld_paths.add_leftovers(ledger, fingerprints, restorable)
             self._journal.fresh_start = None
-        return leftovers
 
     def _drop_conflicts(self, leftovers: AbstractSet[str]) -> dict[str, Fingerprint]:
         """Forget the conflicts of leftovers, which the server no longer has. Return the copies."""
@@ -243,18 +293,13 @@ class LeftoverFinder:
             if item.deleted_at is None or self._rows.get(path):
                 continue
             if change.mtime_ns // NS_PER_MS > item.deleted_at:
-                later[path] = change
+                later[path] = item
         # Copying can give an old file a new date, so the content has to be new too.
-        files = {
-            path: change
-            for path, change in later.items()
-            if deleted[path].versions and remote.is_file(change.fingerprint)
-        }
-        for path, content in read_contents(self._context, files).items():
-            later[path] = replace(files[path], content=content, is_unread=False)
-        self._local_changes |= later
+        self._read_files(later)
         return deleted.keys() - {
-            path for path, change in later.items() if _is_new_content(change, deleted[path])
+            path
+            for path, item in later.items()
+            if _is_new_content(self._local_changes[path], item)
         }
 
     def _is_earlier_copy(self, deleted: Collection[str]) -> bool:
@@ -363,11 +408,19 @@ def repeat_if_refused(context: PassContext, fresh_start: int) -> None:
 
 def _is_new_content(change: LocalChange, item: DeletedPath) -> bool:
     """Whether a file or symlink certainly differs from the retained versions of its path."""
-    if change.target:
-        return all(version.target != change.target for version in item.versions)
-    if change.content is None:
+    if not change.target and change.content is None:
         return not item.versions
-    return all(version.content_hash != change.content.hash.hex() for version in item.versions)
+    return _find_equal_version(change, item) is None
+
+
+def _find_equal_version(change: LocalChange, item: DeletedPath) -> str | None:
+    """Return the ID of a retained version that equals a symlink, or a file that was read."""
+    if change.target:
+        return next((one.version for one in item.versions if one.target == change.target), None)
+    if change.content is None:
+        return None
+    content_hash = change.content.hash.hex()
+    return next((one.version for one in item.versions if one.content_hash == content_hash), None)
 
 
 def _is_file_or_symlink(change: LocalChange | None) -> bool:

@@ -23,7 +23,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
 from operator import attrgetter
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -55,6 +55,15 @@ class ChangeKind(Enum):
     NEW = ""
     EDITED = "edited"
     DELETED = "deleted"
+
+
+class Leftover(NamedTuple):
+    """An entry that may have been deleted on the server, as it was when it was withheld."""
+
+    size: int
+    mtime_ns: int
+    ctime_ns: int
+    is_restorable: bool = False
 
 
 class Release(Enum):
@@ -613,8 +622,8 @@ class Journal:
         """The current paths of moved deselected directories, each with its pattern."""
         self.stale_copies = PathRecords(texts, "stale", json_codec(tuple[str, str]))
         """Leftovers that release 0.6.0 was about to delete (`local_checks.state_reset`)."""
-        self.leftovers = PathRecords(texts, "leftover", json_codec(tuple[int, int, int]))
-        """Entries that may have been deleted on the server, with size, mtime and ctime."""
+        self.leftovers = PathRecords(texts, "leftover", json_codec(Leftover))
+        """Entries that may have been deleted on the server (`guard.leftovers`)."""
         self.missing = PathRecords(texts, "missing", TEXT_CODEC)
         """Missing paths that an outdated record had synced (`guard.unsent_deletions`)."""
         self.open_versions = PathRecords(texts, "open", json_codec(OpenVersion))

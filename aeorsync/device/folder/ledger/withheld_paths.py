@@ -18,10 +18,10 @@ A listed entry that is not withheld yet is a *suspect*: the ledger knew that the
 it, but has dropped its synced state. The fresh start that follows decides about it.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Container, Iterable, Mapping
 from typing import Any, Final
 
-from aeorsync.device.folder.ledger.journal import PathRecords
+from aeorsync.device.folder.ledger.journal import Leftover, PathRecords
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.model import local
 from aeorsync.device.folder.model.local import Fingerprint
@@ -89,12 +89,19 @@ def follow_directory(ledger: Ledger, old: str, new: str) -> None:
             records.update(inside | {new: records.get(max(causes, key=len))})
 
 
-def add_suspects(ledger: Ledger, fingerprints: Mapping[str, Fingerprint]) -> None:
+def add_suspects(
+    ledger: Ledger, fingerprints: Mapping[str, Fingerprint], restorable: Container[str] = ()
+) -> None:
     """Drop the synced state of entries that the server has deleted, and list them."""
     with ledger.transaction():
         ledger.forget(fingerprints)
         ledger.journal.leftovers.update(
-            {path: (one.size, one.mtime_ns, one.ctime_ns) for path, one in fingerprints.items()}
+            {
+                path: Leftover(
+                    one.size, one.mtime_ns, one.ctime_ns, one.is_folder or path in restorable
+                )
+                for path, one in fingerprints.items()
+            }
         )
 
 
@@ -104,10 +111,12 @@ def find_suspects(ledger: Ledger) -> set[str]:
     return {path for path in ledger.journal.leftovers.all() if not local.is_within(path, withheld)}
 
 
-def add_leftovers(ledger: Ledger, fingerprints: Mapping[str, Fingerprint]) -> None:
+def add_leftovers(
+    ledger: Ledger, fingerprints: Mapping[str, Fingerprint], restorable: Container[str] = ()
+) -> None:
     """Withhold entries that may have been deleted on the server, and drop the other suspects."""
     with ledger.transaction():
-        add_suspects(ledger, fingerprints)
+        add_suspects(ledger, fingerprints, restorable)
         outermost = (path for path in fingerprints if local.parent(path) not in fingerprints)
         add_missing(ledger, outermost)
         ledger.journal.leftovers.remove(find_suspects(ledger))

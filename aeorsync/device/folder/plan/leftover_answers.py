@@ -1,5 +1,8 @@
 """Carries out the user's decision about withheld leftovers (`guard.leftovers`). Blocking.
 
+A file that the server cannot restore is deleted only if the user names that very file, since an
+answer for a directory is about old copies.
+
 A client may be running meanwhile. It sees a deleted leftover like any new file that is gone again.
 """
 
@@ -10,6 +13,7 @@ import msgspec
 from aeorsync.device.folder.disk import identity
 from aeorsync.device.folder.disk.root import SafeRoot
 from aeorsync.device.folder.ledger import withheld_paths
+from aeorsync.device.folder.ledger.journal import Leftover
 from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.model import local
 
@@ -20,10 +24,12 @@ class DeletedLeftovers(msgspec.Struct, frozen=True):
     Attributes:
         paths: The outermost paths that are gone.
         kept: The paths that stay withheld, because they have changed or hold other files.
+        unrestorable: The unchanged files that stay withheld, because they may be the only copies.
     """
 
     paths: list[str]
     kept: list[str]
+    unrestorable: list[str]
 
 
 def upload_leftovers(ledger: Ledger) -> None:
@@ -51,14 +57,17 @@ def delete_leftovers(folder: Path, ledger: Ledger, top: str = "") -> DeletedLeft
     for path in ledger.synced_states(listed):
         del listed[path]
     if not listed:
-        return DeletedLeftovers([], [])
+        return DeletedLeftovers([], [], [])
     with SafeRoot(folder, journal.tag or "", identity.stored_id(ledger)) as root:
         # A missing entry keeps its record, because it may have been renamed.
         listed = {path: stamp for path, stamp in listed.items() if root.exists(path)}
         # Compare all of them first, because deleting a hard link changes the ctime of the others.
         unchanged = [path for path, stamp in listed.items() if _is_unchanged(root, path, stamp)]
+        spared = {path for path in unchanged if not listed[path].is_restorable and path != top}
         gone = {
-            path for path in sorted(unchanged, reverse=True) if _delete(root, path, listed[path])
+            path
+            for path in sorted(unchanged, reverse=True)
+            if path not in spared and _delete(root, path, listed[path])
         }
         root.sync()
     with ledger.transaction():
@@ -69,17 +78,18 @@ def delete_leftovers(folder: Path, ledger: Ledger, top: str = "") -> DeletedLeft
     kept = listed.keys() - gone
     return DeletedLeftovers(
         sorted(path for path in gone if local.parent(path) not in gone),
-        sorted(kept - local.ancestor_folders(kept)),
+        sorted(kept - local.ancestor_folders(kept) - spared),
+        sorted(spared),
     )
 
 
-def _is_unchanged(root: SafeRoot, path: str, stamp: tuple[int, int, int]) -> bool:
+def _is_unchanged(root: SafeRoot, path: str, stamp: Leftover) -> bool:
     """Whether an entry is as it was. The ctime shows an edit that kept the date."""
     now = root.fingerprint(path)
-    return now is not None and (now.size, now.mtime_ns, now.ctime_ns) == stamp
+    return now is not None and (now.size, now.mtime_ns, now.ctime_ns) == stamp[:3]
 
 
-def _delete(root: SafeRoot, path: str, stamp: tuple[int, int, int]) -> bool:
+def _delete(root: SafeRoot, path: str, stamp: Leftover) -> bool:
     """Delete an empty directory, or a file of this size and date. Return whether it is gone."""
     fingerprint = root.fingerprint(path)
     if fingerprint is None:

@@ -64,11 +64,15 @@ _FOUND_MESSAGE: Final = (
 
 _LEFTOVER_MESSAGE: Final = (
     "it may have been deleted, renamed or purged on the server, so it is neither uploaded nor"
-    " deleted. To {upload}, run `{command}`. {deletion}"
+    " deleted.{warning} To {upload}, run `{command}`. {deletion}"
 )
 _DELETION_ADVICE: Final = (
     "To delete it, run `{command}`. Name a parent directory to decide for all such files in it"
 )
+_ONLY_COPY_WARNING: Final = " The server cannot restore it, so this may be its only copy."
+_ONLY_COPY_ADVICE: Final = "To delete it for good, run `{command}`"
+_ONLY_COPIES_WARNING: Final = " It has files that the server cannot restore."
+_ONLY_COPIES_ADVICE: Final = "To list those and delete any others, run `{command}`"
 
 
 class _StoredRules:
@@ -317,11 +321,12 @@ def withhold_uploads(
         if upload.path in withheld and not local.is_within(upload.path, private)
     )
     for path in sorted(uploads):
-        yield Wait(waits.WITHHELD, path, _describe_cause(context, path), uploads[path])
+        message = _describe_cause(context, path, uploads[path])
+        yield Wait(waits.WITHHELD, path, message, uploads[path])
 
 
-def _describe_cause(context: PassContext, path: str) -> str:
-    """Return why a path is withheld, and what the user can do."""
+def _describe_cause(context: PassContext, path: str, covered: Iterable[str]) -> str:
+    """Return why a path and the ``covered`` ones are withheld, and what the user can do."""
     journal, folder = context.ledger.journal, context.root.path
     command = local.printable(command_lines.release_withheld_command(folder, path))
     is_in_share = path in journal.found_in_shares
@@ -331,11 +336,21 @@ def _describe_cause(context: PassContext, path: str) -> str:
         message = _FOUND_MESSAGE if is_in_share else _MESSAGE
         return message.format(file=IGNORE_FILE_NAME, command=command)
     upload = "give it to everyone in the share" if is_in_share else "upload it"
+    unrestorable = {
+        x for x in covered if (one := journal.leftovers.get(x)) and not one.is_restorable
+    }
+    warning, advice = "", _DELETION_ADVICE
+    if path in unrestorable:
+        warning, advice = _ONLY_COPY_WARNING, _ONLY_COPY_ADVICE
+    elif unrestorable:
+        warning, advice = _ONLY_COPIES_WARNING, _ONLY_COPIES_ADVICE
     deletion = "Otherwise, delete it"
     if not command_lines.find_mount(folder):
         delete = command_lines.delete_withheld_command(folder, path)
-        deletion = _DELETION_ADVICE.format(command=local.printable(delete))
-    return _LEFTOVER_MESSAGE.format(upload=upload, command=command, deletion=deletion)
+        deletion = advice.format(command=local.printable(delete))
+    return _LEFTOVER_MESSAGE.format(
+        warning=warning, upload=upload, command=command, deletion=deletion
+    )
 
 
 def release_withheld(
