@@ -150,6 +150,7 @@ async def test_states_are_adopted_only_for_an_item_that_the_server_has_reported(
     target = move.target
     handover.write_moves(move.source.ledger, target.ledger, [move])
     context = Mock(root=target.root, ledger=target.ledger, scope=target.scope, server=AsyncMock())
+    context.recording = target.ledger.transaction
     context.began_ns = 0
     context.server.locate.return_value = {"/old/Trip": ItemLocation("live", "/new/Trip", 9)}
     moves = SiblingMoves(context, context, Mock(rules=Ignore.parse((), ())))
