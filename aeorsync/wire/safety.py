@@ -30,7 +30,7 @@ class NodeSafety(msgspec.Struct, frozen=True, kw_only=True):
         is_self: Whether it is the responding node.
         version: Its software version, or null if that is not known.
         state: ``ok``, ``receiving``, ``behind`` (it lacks files and is not receiving any),
-            ``full``, ``rejecting`` or ``unknown``. Readers must accept other values.
+            ``full``, ``rejecting``, ``damaged`` or ``unknown``. Readers must accept other values.
         note: The state in words, such as "silent for 3 hours". Empty for ``ok``.
         report_age_ms: The greatest possible age of its last report. Null if there is none.
         free_bytes: The space for files on its disk, rounded down. Null if unknown or unlimited.

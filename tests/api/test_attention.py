@@ -103,8 +103,8 @@ def test_a_damaged_file_is_listed_until_it_is_fixed(
 
 
 @pytest.mark.parametrize("kept_as", ["snapshot keep", "replaced", "deleted"])
-@pytest.mark.parametrize("end", ["upload", "week"])
-def test_damaged_history_is_listed_until_it_is_repaired_or_a_week_is_over(
+@pytest.mark.parametrize("end", ["upload", "month"])
+def test_damaged_history_is_listed_until_it_is_repaired_or_a_month_is_over(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kept_as: str, end: str
 ) -> None:
     call = start(tmp_path / "node")
@@ -153,14 +153,14 @@ def test_a_damaged_database_is_listed_and_not_walked_for_each_report(
     assert walk.call_count == 1
 
 
-def test_a_file_that_stays_damaged_for_weeks_is_still_listed_after_a_restart(
+def test_a_file_that_stays_damaged_for_months_is_still_listed_after_a_restart(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     call = start(tmp_path / "node")
     damage_file(call, tmp_path / "node", "/tax.txt")
     before = attention(call)
     with monkeypatch.context() as patches:
-        patches.setattr(content_files, "LOST_RETENTION_MS", -1)  # the week is over
+        patches.setattr(content_files, "LOST_RETENTION_MS", -1)  # the month is over
         assert call.json("GET", "/attention")["items"] == before
     assert list(damaged_files.DamagedFiles().find(call.here.node.repository, 0)) == ["/tax.txt"]
 

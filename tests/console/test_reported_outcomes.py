@@ -83,6 +83,30 @@ def test_a_check_reports_all_damage_that_it_found(
     expect(page.get_by_text(containing("Healthy"))).to_have_count(0)
 
 
+def test_the_details_of_damaged_data_name_it(page: Page) -> None:
+    text = "The node has damaged data in /tax.pdf."
+    entry = {"id": "files-damaged", "kind": "damage", "text": text, "command": ""}
+    alter_responses(page, "**/attention", lambda body: body.update(items=[entry]))
+    open_and_wait_for_focus(page, "attention")
+    page.get_by_role("link", name="View details").click()
+    expect(page.locator(".health")).to_contain_text(text)
+    expect(page.locator(".health")).to_contain_text("Needs attention")
+
+
+def test_one_file_without_a_past_version_is_not_called_several(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    put(client, f"{folder}/a", b"old")
+    then = time.time_ns() // 10**6 + 2
+    wait_until(lambda: time.time_ns() // 10**6 > then + 2)
+    put(client, f"{folder}/a", b"new")
+    unknown = {"unknown": [f"{folder}/b"], "stays": 1}
+    alter_responses(page, "**/versions/restore/**", lambda body: body.update(unknown))
+    navigate(page, f"history{folder}?at={then}")
+    expect_text(page, containing("That file will be left unchanged."))
+    page.unroute_all(behavior="wait")  # an event may be refreshing the preview
+
+
 def test_undoing_a_deletion_reports_files_that_did_not_come_back(
     page: Page, client: httpx.Client, folder: str
 ) -> None:

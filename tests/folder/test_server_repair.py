@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterator
+from datetime import datetime
 from pathlib import Path
 from random import Random
 
@@ -17,6 +18,7 @@ from aeorsync.device.folder.model.options import Options
 from aeorsync.device.folder.observe import forgeries
 from aeorsync.errors import AeorError
 from tests.folder.scenarios import NO_DELETE_LIMIT, Person, record_calls
+from tests.support.commands.laptops import checkpoint_time
 from tests.support.folders.synced_folders import delete_ledger
 from tests.support.nodes.idle import await_idle
 from tests.support.nodes.processes import NodeProcess
@@ -446,3 +448,52 @@ def test_a_purged_copy_is_not_sent(node: NodeProcess, ada: Person) -> None:
     assert not ada.sync().problems
     assert ada.names == []
     assert node.post("/blobs/check", hashes=[chunk_id(secret).hex()])["have"] == []
+
+
+@pytest.mark.parametrize("source", ["at", "version"])
+def test_a_private_restore_has_the_device_repair_what_it_replaces(
+    node: NodeProcess, tmp_path: Path, source: str
+) -> None:
+    diary, newer = PrivateFolderSetup(node, "/diary", tmp_path), seeded_bytes(600_000)
+    ada = diary.add_device()
+    (ada.path / "day").write_bytes(b"old")
+    ada.sync()
+    then = datetime.fromisoformat(checkpoint_time())
+    (ada.path / "day").write_bytes(newer)
+    ada.sync()
+    rot(node.data, node.request("GET", f"/blobs/{diary.chunks('day')[-1].hex()}").content)
+    with Client(node.url, node.key) as client:
+        private = PrivateFolder(client, "/diary", diary.key.secret)
+        replaced, old = private.history("/diary/day").versions
+        private.restore("/diary/day", **{source: then if source == "at" else old.id})
+        assert not ada.sync().problems
+        assert (ada.path / "day").read_bytes() == b"old"
+        assert private.read("/diary/day", version=replaced.id) == newer
+
+
+@pytest.mark.parametrize("is_changed", [False, True], ids=["unchanged", "changed"])
+@pytest.mark.parametrize("part", ["header", "content"])
+def test_a_damaged_current_file_does_not_block_a_private_restore(
+    node: NodeProcess, tmp_path: Path, part: str, *, is_changed: bool
+) -> None:
+    diary, photo = PrivateFolderSetup(node, "/diary", tmp_path), seeded_bytes(20_000)
+    diary.add_device().sync()
+    with Client(node.url, node.key) as client:
+        private = PrivateFolder(client, "/diary", diary.key.secret)
+        private.put("/diary/photo", b"old" if is_changed else photo)
+        private.put("/diary/note", b"good")
+        then = datetime.fromisoformat(checkpoint_time())
+        private.put("/diary/note", b"bad")
+        if is_changed:
+            private.put("/diary/photo", photo)
+        (file,) = (one for one in client.diff().changes.files_added if one.size > len(photo))
+        if part == "header":
+            rot_first_reference(node, file.path)
+        else:
+            rot(node.data, client.read(file.path), 10_000)
+        left = ["/diary/photo"] if is_changed and part == "header" else []
+        for is_dry_run in (True, False):
+            assert private.restore("/diary", at=then, dry_run=is_dry_run).unknown == left
+        assert private.read("/diary/note") == b"good"
+        if is_changed and not left:
+            assert private.read("/diary/photo") == b"old"

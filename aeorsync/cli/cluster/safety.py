@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from aeorsync.wire.safety import NodeSafety, SafetyReply, Transfer
 
 _ANSWER_STYLES: Final = {"safe": "bold green", "at-risk": "bold red", "single": "bold"}
-_STATE_STYLES: Final = {"ok": "green", "full": "red", "rejecting": "red"}
+_STATE_STYLES: Final = {"ok": "green", "full": "red", "rejecting": "red", "damaged": "red"}
 _MAX_NAMES_SHOWN: Final = 3
 
 

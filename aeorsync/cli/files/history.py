@@ -279,6 +279,11 @@ def history_lines(
         yield Text(f"snapshots not checked, because they are not fully on this node yet: {names}")
 
 
+def _has_size(one: Version) -> bool:
+    """Whether the size is known. That of a private file is in its header, which may be lost."""
+    return bool(one.kind != "file" or one.size or one.content_hash)
+
+
 def _format_version_row(one: Version, before: Version | None) -> tuple[str | Text, ...]:
     """Return the cells of a version; ``before`` is the next older one."""
     status = "merged" if one.merged else (one.end or "current").replace("given up", "discarded")
@@ -288,14 +293,15 @@ def _format_version_row(one: Version, before: Version | None) -> tuple[str | Tex
     status += ", merged" if one.is_merge and one.end is None else ""
     status += ", in conflict" if one.conflict and one.end is None else ""
     status += ", forged" if one.kind == "forged" else ""
-    is_file = one.kind == "file"
-    more = 0 if before is None else one.size - before.size
-    change = f"{'-' if more < 0 else '+'}{format_size(abs(more))}" if is_file and before else ""
+    change = ""
+    if before is not None and one.kind == "file" and _has_size(one) and _has_size(before):
+        more = one.size - before.size
+        change = f"{'-' if more < 0 else '+'}{format_size(abs(more))}"
     author = one.author
     return (
         format_moment(one.written_at),
         Text(status, "" if one.merged else _COLOURS.get(one.end, "")),
-        format_size(one.size) if is_file else "",
+        format_size(one.size) if one.kind == "file" and _has_size(one) else "",
         change,
         "" if author is None else author_name(*astuple(author)),
     )

@@ -210,12 +210,18 @@ def _require_complete_listing(past: ListingAtTime) -> None:
         raise CommandError("; ".join(problems), Exit.PROBLEMS, is_reported=True)
 
 
+def _name_flaw(flaw: str) -> str:
+    from aeorsync.client.private.entries import HEADER_UNAVAILABLE  # noqa: PLC0415  # loaded by now
+
+    return "unreadable" if flaw == HEADER_UNAVAILABLE else "forged"
+
+
 def require_no_forged_entries(entries: Sequence[Entry]) -> None:
     """Raise `CommandError` if entries of a private folder that were shown are forged."""
     forged = [(one.path, flaw) for one in entries if (flaw := getattr(one, "flaw", ""))]
     if forged:
         more = f"; so are {len(forged) - 1:,} more" if len(forged) > 1 else ""
-        text = f"{forged[0][0]} is forged: {forged[0][1]}{more}"
+        text = f"{forged[0][0]} is {_name_flaw(forged[0][1])}: {forged[0][1]}{more}"
         raise CommandError(text, Exit.PROBLEMS, is_reported=True)
 
 
@@ -389,8 +395,8 @@ def format_entry_name(entry: Entry, *, full_path: bool) -> Text:
         shown.append(f" -> {escape_unprintable(entry.target)}", "dim")
     if entry.conflict:
         shown.append("  in conflict", "yellow")
-    if hasattr(entry, "flaw"):
-        shown.append("  forged", "red")
+    if flaw := getattr(entry, "flaw", ""):
+        shown.append(f"  {_name_flaw(flaw)}", "red")
     return shown
 
 

@@ -20,6 +20,8 @@ from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime.clock import SystemClock, format_exact_time
 
 _MAX_VERSIONS: Final = 100_000
+_KEPT_INTRO: Final = "the replaced version is kept; to restore it"
+_DAMAGED_INTRO: Final = "the replaced version is damaged; sync a device that has it, then run"
 _ONE_SIDE_REASON: Final = (
     "the snapshot has a conflict there, and the server provides only its visible version. Upgrade "
     "the server, then run this command again"
@@ -69,6 +71,8 @@ def restore_version(
         local_fields = {"changed_here": target.local_change_count}
         print_json({"path": where.path, **fields, **private, **local_fields, **failures.as_json()})
     else:
+        if undo and _is_replaced_version_damaged(where, done):  # even after the folder's sync
+            undo = _undo_lines(where, done, _DAMAGED_INTRO)
         print_lines(_format_summary(target, done, failures), *failures.lines(), *undo)
         source = ("--snapshot", snapshot) if snapshot else ("--version", version or "")
         print_lines(*target.skipped_folder_hints(*source))
@@ -113,10 +117,19 @@ def _format_summary(target: RestoreTarget, done: RestoreResult, failures: Restor
     return Text(f"{name} {state}{kept_as or ''}")
 
 
-def _undo_lines(where: ServerPath, done: RestoreResult) -> list[Text]:
+def _is_replaced_version_damaged(where: ServerPath, done: RestoreResult) -> bool:
+    async def ask(client: BaseClient) -> bool:
+        with suppress(NotFoundError):  # a node of 0.6.0 does not know
+            return bool(await client.find_damaged_versions(one.version for one in done.kept))
+        return False
+
+    return bool(done.kept) and run_with_client(where.node, ask)
+
+
+def _undo_lines(where: ServerPath, done: RestoreResult, intro: str = _KEPT_INTRO) -> list[Text]:
     if done.kept:
         commands = (path_command("restore", where, "--version", one.version) for one in done.kept)
-        return suggestion_lines("the replaced version is kept; to restore it", *commands)
+        return suggestion_lines(intro, *commands)
     if done.auto_snapshot is not None:
         source = "--snapshot", done.auto_snapshot
     elif done.before is not None:

@@ -30,7 +30,7 @@ from aeorsync.client.model import (
     UndeleteResult,
     Version,
 )
-from aeorsync.client.private.entries import ListedEntry
+from aeorsync.client.private.entries import HEADER_UNAVAILABLE, ListedEntry
 from aeorsync.client.private.moves import MAX_MOVES, MoveFinder
 from aeorsync.client.private.pieces import PIECES_PER_FETCH
 from aeorsync.client.private.store import (
@@ -50,6 +50,7 @@ from aeorsync.client.private.writes import (
 from aeorsync.client.trash_selection import deleted_together
 from aeorsync.core import paths
 from aeorsync.core.dicts import without_none
+from aeorsync.core.hashing import parse_ids
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.errors import (
     BadRequestError,
@@ -64,6 +65,7 @@ from aeorsync.runtime import command_lines
 from aeorsync.runtime.clock import format_exact_time
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitFolder, CommitLink
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
+from aeorsync.wire.sync import FileAdded
 
 FORGED_KIND: Final = "forged"
 """The kind of a past version that fails authentication."""
@@ -286,6 +288,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
                 or not (one in unknown or _has_losers(conflicts.get(one), losers.get(one, ())))
             },
         }
+        await self._read_replaced(wanted.keys() & now.keys())
         before = await self._apply_restore(wanted, now, consistency, losers)
         kept = []
         if wanted and current is not None and not current.is_folder:
@@ -300,6 +303,16 @@ class PrivateHistoryCalls(PrivateWriteCalls):
             unknown=unknown,
             stays=len(unknown),
         )
+
+    async def _read_replaced(self, replaced: Iterable[str]) -> None:
+        """Have the node read current files, so that devices learn of damage in time.
+
+        For a restore to a time, the node's comparison does that.
+        """
+        with suppress(UnexpectedResponseError):  # the listing itself has found damage
+            entries = (await self._server.look_up(replaced)).values()
+            ids = b"".join(one.chunk_ids for one in entries if isinstance(one, FileAdded))
+            await self._server.find_unreadable(parse_ids(ids))
 
     async def _losers_in_snapshot(
         self, entries: Mapping[str, Entry], snapshot: str
@@ -396,7 +409,10 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         plan = _RestorePlan()
         for change, versions in zip(reported, past_versions, strict=True):
             path = change.path
-            if versions:
+            if getattr(now.get(path), "flaw", "") == HEADER_UNAVAILABLE:
+                # A successor needs that header's history, or devices take it for a rollback.
+                plan.unreadable.append(path)
+            elif versions:
                 winner, *losers = versions
                 entry, _ = winner
                 is_same_winner = _is_same_version(entry, now.get(path))

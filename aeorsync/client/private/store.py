@@ -28,7 +28,7 @@ from aeorsync.core.chunks.chunking import MAX_CHUNK
 from aeorsync.core.file_types import media_type_of_name
 from aeorsync.core.hashing import chunk_id, parse_ids
 from aeorsync.core.private import layout, seals
-from aeorsync.core.private.keys import FolderKey, piece_size
+from aeorsync.core.private.keys import PIECE_HEAD, FolderKey, piece_size
 from aeorsync.core.private.seals import MarkedId, PieceOffsets, strip_mark
 from aeorsync.core.times import NS_PER_MS
 from aeorsync.errors import (
@@ -37,6 +37,7 @@ from aeorsync.errors import (
     NotFoundError,
     PreconditionError,
     UnavailableError,
+    UnexpectedResponseError,
 )
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.limits import MIB
@@ -185,9 +186,12 @@ class EncryptedStore:
             return StoredVersion(
                 _forged_entry(node_entry, path, "it was written without the key"), state
             )
-        found = await self.read_header(
-            path, state, max_size if node_entry.size <= max_size else _HEADER_READ_SIZE
-        )
+        try:
+            found = await self.read_header(
+                path, state, max_size if node_entry.size <= max_size else _HEADER_READ_SIZE
+            )
+        except UnexpectedResponseError:
+            found = await self._read_damaged_header(path, node_entry, state)
         if state != CURRENT_STATE:
             return found
         await self.server.deletion_records.refresh(unless_within_s=RECORD_CACHE_S)
@@ -203,6 +207,17 @@ class EncryptedStore:
                     winner_etag=listed.base,
                 )
         return found
+
+    async def _read_damaged_header(
+        self, path: str, node_entry: Entry, state: VersionSelector
+    ) -> StoredVersion:
+        """Read only the header of a damaged file, so that it can be listed and replaced."""
+        try:
+            return await self.read_header(path, state, PIECE_HEAD)
+        except UnexpectedResponseError:
+            if state != CURRENT_STATE:
+                raise
+            return StoredVersion(_forged_entry(node_entry, path, HEADER_UNAVAILABLE), state)
 
     async def read_header(
         self, path: str, state: VersionSelector, max_size: int = _HEADER_READ_SIZE

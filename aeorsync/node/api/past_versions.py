@@ -1,5 +1,6 @@
-"""Describes past and discarded versions, and reads a version's data before it becomes current."""
+"""Describes past and discarded versions, and reads the versions that a restore exchanges."""
 
+import asyncio
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
@@ -18,6 +19,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.node.api.bodies.streaming import with_recovery
+from aeorsync.node.api.state.damaged_files import SHARED_REUSE_S
 from aeorsync.node.api.state.node import Node
 from aeorsync.node.api.state.readings import Reading, Readings
 from aeorsync.node.api.web.endpoint import Call, text_header
@@ -27,6 +29,7 @@ from aeorsync.node.storage.commit.draft import Draft
 from aeorsync.node.storage.commit.path_state import live_versions
 from aeorsync.node.storage.commit.resolved_conflicts import PastVersion, discarded_version_key
 from aeorsync.node.storage.content.files import LostChunkError
+from aeorsync.node.storage.maintenance.scrub import read_whole_file
 from aeorsync.runtime import blocking, command_lines
 from aeorsync.wire.conflicts import RetainedVersion
 from aeorsync.wire.headers import READING_HEADER
@@ -178,6 +181,39 @@ async def _read_contents(node: Node, reading: Reading, contents: Sequence[Conten
                 unreadable.add(content)
         reading.is_intact[content] = content not in unreadable
         reading.read_bytes += content.size
+
+
+async def read_replaced_contents(call: Call, find: Callable[[], Iterable[Content]]) -> None:
+    """Read what a restore replaces, so that devices learn of damage before they drop their copies.
+
+    Damage does not stop the restore, which may be meant to repair it.
+    """
+    reading = await resume_reading(call)
+    contents = await blocking.run(lambda: dict.fromkeys(find()))
+    if unread := [one for one in contents if one not in reading.replaced]:
+        work = _read_replaced(call.node, reading, unread)
+        await reading.run(work, sum(one.size for one in unread))
+
+
+async def read_current_file(call: Call, path: TreePath) -> None:
+    """Do `read_replaced_contents` for the versions at one path."""
+
+    def find() -> list[Content]:
+        with call.node.repository.view() as view:
+            entry = view.live_entry(path)
+        return [one.content for one in entry.versions if one.is_live_file] if entry else []
+
+    await read_replaced_contents(call, find)
+
+
+async def _read_replaced(node: Node, reading: Reading, contents: Sequence[Content]) -> None:
+    are_complete = True
+    for content in contents:
+        are_complete &= await blocking.run(read_whole_file, node.repository, content)
+        reading.replaced.add(content)
+        reading.read_bytes += content.size
+    if not are_complete and node.repository.store.is_shared:
+        await asyncio.sleep(SHARED_REUSE_S)  # until all its processes know
 
 
 async def fetch_missing_contents(

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Content
 from aeorsync.node.api.state import readings
 from tests.api.api_requests import advance_clock, put
@@ -27,6 +28,17 @@ def take_snapshot(call: NodeClient) -> str:
     return call.json("POST", "/versions/snapshots", json={"name": "keep"})["root_hash"]
 
 
+def restore_request(route: str, root: str, then: int, version: str) -> tuple[str, object]:
+    return {
+        "at": ("/versions/restore/d", {"at": then}),
+        "version": ("/versions/restore/d/photo", {"version": version}),
+        "snapshot": ("/versions/restore/d", {"snapshot": "keep"}),
+        "root": ("/versions/restore/d", {"version": root}),
+        "tree": ("/versions/restore", {"name": "keep"}),
+        "promote": (f"/versions/promote?hash={root}", None),
+    }[route]
+
+
 @pytest.mark.parametrize("route", ["at", "version", "snapshot", "root", "tree", "promote"])
 def test_unread_damage_fails_the_restore_and_names_the_file(
     start: Start, tmp_path: Path, route: str
@@ -38,18 +50,29 @@ def test_unread_damage_fails_the_restore_and_names_the_file(
     put(call, "/d/photo", GOOD)
     (kept,) = call.json("GET", "/versions/history/d/photo")["kept"]
     rot(tmp_path / "node", old, 200_000)
-    url, body = {
-        "at": ("/versions/restore/d", {"at": then}),
-        "version": ("/versions/restore/d/photo", {"version": kept["version"]}),
-        "snapshot": ("/versions/restore/d", {"snapshot": "keep"}),
-        "root": ("/versions/restore/d", {"version": root}),
-        "tree": ("/versions/restore", {"name": "keep"}),
-        "promote": (f"/versions/promote?hash={root}", None),
-    }[route]
+    url, body = restore_request(route, root, then, kept["version"])
     response = call("POST", url, json=body)
     assert response.status_code == 503
     assert "/d/photo" in response.text
     assert call.read("/d/photo") == GOOD
+
+
+@pytest.mark.parametrize("route", ["at", "version", "snapshot", "root", "tree", "promote"])
+def test_a_restore_finds_the_damage_in_what_it_replaces(
+    start: Start, tmp_path: Path, route: str
+) -> None:
+    call, newer = start(tmp_path / "node"), seeded_bytes(300_000)
+    put(call, "/d/photo", GOOD)
+    root, then = take_snapshot(call), advance_clock(call, 10)
+    advance_clock(call, 10)
+    put(call, "/d/photo", newer)
+    (kept,) = call.json("GET", "/versions/history/d/photo")["kept"]
+    rot(tmp_path / "node", newer, 200_000)
+    url, body = restore_request(route, root, then, kept["version"])
+    call.json("POST", url, json=body)
+    assert call.read("/d/photo") == GOOD
+    held = [content_hash(newer).hex()]
+    assert call.json("POST", "/sync/damaged", json={"held": held})["needed"] == held
 
 
 @pytest.mark.parametrize("is_dry_run", [False, True])

@@ -102,6 +102,18 @@ def test_a_damaged_path_is_printed_in_full_with_its_snapshot(
     assert any(line.endswith(f"{path} (snapshot monday)") for line in output), output
 
 
+def test_a_damaged_old_version_is_named_by_its_file(aeorsync: Call, tmp_path: Path) -> None:
+    repository = open_repository(tmp_path / "data")
+    put(repository, "/plan", bytes(range(256)))
+    put(repository, "/plan", b"newer")
+    repository.close()
+    pack = next((tmp_path / "data/packs").glob("*.pack"))
+    pack.write_bytes(pack.read_bytes().replace(b"abc", b"aBc"))
+    output = aeorsync("verify", "-D", tmp_path / "data", code=20).out
+    assert " /plan (old version)" in output
+    assert "aeordb-system" not in output
+
+
 def test_an_incomplete_snapshot_is_reported_but_is_not_damage(aeorsync: Call, data: Path) -> None:
     repository = open_repository(data, wall=SystemClock())
     record = {"id": "ab", "name": "then", "root": "ab" * 32, "created_at": 1, "node": 8}

@@ -1,6 +1,7 @@
 """Previews and listings of the past agree with what a restore does, and say what they omit."""
 
 import json
+import re
 from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
@@ -17,6 +18,8 @@ from tests.support.commands.laptops import checkpoint_time
 from tests.support.nodes.processes import NodeProcess
 from tests.support.private.fast_kdf import quick_stretch
 from tests.support.processes.patches import patched
+from tests.support.seeded import seeded_bytes
+from tests.support.storage.rot import rot
 
 __all__ = ["quick_stretch"]
 
@@ -242,3 +245,35 @@ FileReader.check_content, readings._WAIT_S = check_content, 0.01
         aeorsync("restore", "/docs", "--at", then)
         assert node.request("GET", "/files/docs/a").content == b"old"
     assert (reads.read_text().split(), set(progress)) == (["3"], {3})
+
+
+def test_a_restore_says_that_the_replaced_version_is_damaged(
+    aeorsync: Call, node: NodeProcess, client: Client, top: str
+) -> None:
+    path, newer = f"{top}/a.txt", seeded_bytes(20_000)
+    old = client.stat(path).version
+    client.put(path, newer)
+    rot(node.data, newer)
+    done = aeorsync("restore", path, "--version", old)
+    assert client.read(path) == b"good"
+    assert "the replaced version is damaged" in done.out
+    assert "is kept" not in done.out
+
+
+def test_the_history_shows_no_size_for_an_unreadable_private_version(
+    aeorsync: Call, node: NodeProcess, client: Client, top: str, tmp_path: Path
+) -> None:
+    folder, path = tmp_path / "diary", f"{top}/diary/day"
+    folder.mkdir()
+    sync = "sync", folder, f"{node.url}{top}/diary", "--private"
+    (folder / "day").write_bytes(seeded_bytes(20_000))
+    aeorsync(*sync)
+    (file,) = (one for one in client.walk(f"{top}/diary.private") if one.size > 20_000)
+    stored = client.read(file.path)
+    (folder / "day").write_text("newer")
+    aeorsync(*sync)
+    rot(node.data, stored, 10_000)
+    for _ in range(2):  # the first time, the node finds the damage
+        shown = aeorsync("history", path).out
+        assert re.findall(r"[+-]?\d+ bytes", shown) == ["5 bytes"]
+    assert "its content is not on this node" in shown

@@ -305,6 +305,7 @@ def test_the_answer_of_a_sole_server_names_damage(nas):
     rot(nas.data, photo)
     nas.post("/system/repair")
     await_answer("This is the only server. Some files are damaged." + NO_BACKUP, nas)
+    assert states(nas) == {"nas": "damaged"}
 
 
 def test_files_that_went_with_a_removed_node_still_need_attention(nas, tmp_path):

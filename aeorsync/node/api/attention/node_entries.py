@@ -113,7 +113,7 @@ def _damaged_history(paths: list[str]) -> AttentionItem | None:
         f"The node has damaged data in {_name_files(paths)}. Current files are not affected. "
         "Check its disk, and connect any node or backup disk that may have a good copy, or upload "
         "that content under any name. Otherwise it cannot be restored. This entry ends when the "
-        "data is repaired or no longer kept, or after a week."
+        "data is repaired or no longer kept, or after 30 days."
     )
     return AttentionItem(id="files-damaged", kind="damage", text=text)
 

@@ -205,6 +205,7 @@ def _state_of(view: ClusterView, counts: Counts, node_id: int) -> tuple[str, str
     states = (
         (report.is_full, "full", "full"),
         (report.is_rejecting, "rejecting", "rejects changes"),
+        (report.is_damaged, "damaged", "has damaged files"),
         (view.transfer_to(node_id), "receiving", "receiving"),
         (report.is_stuck, "behind", "cannot fetch all of its files"),
         (not is_compared, "unknown", "still being compared"),

@@ -28,6 +28,8 @@ from aeorsync.node.api.cluster.peers import peer_states
 from aeorsync.node.api.past_versions import (
     content_unavailable_error,
     find_unreadable_contents,
+    read_current_file,
+    read_replaced_contents,
     require_contents,
     resume_reading,
     retained_versions,
@@ -145,6 +147,7 @@ async def restore_past_version(
         return None
     if version.is_file:
         await require_contents(call, lambda: [(path, version.content)])
+    await read_current_file(call, path)
     require = precondition_check(call)
 
     def operation(draft: Draft) -> list[RetainedVersion] | None:
@@ -233,6 +236,11 @@ async def restore_subtree_at_time(
     files = [was.content for one in found for was in one.versions if was.is_file]
     is_checked = check_content or not is_dry_run
     absent = frozenset(await find_unreadable_contents(call, files) if is_checked else ())
+    if is_checked:
+        replaced = [one.now for one in found if one.is_known and one.now is not None]
+        await read_replaced_contents(
+            call, lambda: (one.content for one in replaced if one.is_file)
+        )
     is_all_missing = bool(absent) and absent.issuperset(files)
 
     def plan() -> tuple[list[PathDifference], list[PathDifference]]:

@@ -22,7 +22,13 @@ from aeorsync.errors import (
     NotFoundError,
     PreconditionError,
 )
-from aeorsync.node.api.past_versions import READING, require_contents, retained_versions
+from aeorsync.node.api.past_versions import (
+    READING,
+    read_current_file,
+    read_replaced_contents,
+    require_contents,
+    retained_versions,
+)
 from aeorsync.node.api.request import permissions, revision
 from aeorsync.node.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.node.api.request.positions import FeedPositions
@@ -298,6 +304,7 @@ async def _restore_from_tree(
     call: Call, path: TreePath, trees: tuple[bytes, bytes], **source: str
 ) -> Json[RestoredPathReply]:
     await require_contents(call, lambda: restore.contents_at(call.node.repository, path, trees))
+    await _read_replaced(call, path, trees[0])
     size = await blocking.run(_size_in_tree, call.node, path, trees)
     restoring = partial(restore.restore_path, path=path, trees=trees)
     return await _commit_restore(call, restoring, size, **source)
@@ -310,6 +317,7 @@ async def _restore_version(call: Call, path: TreePath, version_id: str) -> Json[
     version, snapshot = found
     if version.is_file:
         await require_contents(call, lambda: [(path, version.content)])
+    await read_current_file(call, path)
     restoring = partial(restore.restore_version, path=path, version=version)
     name = UNSET if snapshot is None else snapshot.name
     return await _commit_restore(call, restoring, version.content.size, name, version_id)
@@ -356,7 +364,13 @@ async def fetch_snapshot(call: Call, text: str) -> Snapshot:
     snapshot = await blocking.run(revision.find_snapshot, call.node, text)
     root = snapshot.trees[0]
     await require_contents(call, lambda: restore.contents_of_tree(call.node.repository, root))
+    await _read_replaced(call, ROOT, root)
     return snapshot
+
+
+async def _read_replaced(call: Call, path: TreePath, root: bytes) -> None:
+    find = partial(restore.replaced_contents, call.node.repository, path, root)
+    await read_replaced_contents(call, find)
 
 
 def _size_in_tree(node: Node, path: TreePath, trees: tuple[bytes, bytes]) -> int:

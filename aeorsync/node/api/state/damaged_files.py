@@ -120,7 +120,7 @@ class DamagedFiles:
             self._healthy_until_s = now_s + SHARED_REUSE_S
         if len(needed) >= _MIN_CHUNKS_FOR_REUSE:
             self._reuse_until_s = now_s + len(needed) * _REUSE_S_PER_CHUNK
-        # The store forgets a lost chunk after a week. Record it again while a file needs it, or
+        # The store forgets a lost chunk after a month. Record it again while a file needs it, or
         # else the damage would be unknown after a restart.
         if not has_lost_packs and (forgotten := needed - recorded):
             repository.store.quarantine(forgotten)

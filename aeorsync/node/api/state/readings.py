@@ -21,13 +21,15 @@ class Reading:
     """The contents that one operation has read. Used on the event loop.
 
     Attributes:
-        is_intact: The result for each content.
+        is_intact: The result for each content that is to be restored.
+        replaced: The contents that were read because they are to be replaced.
         read_bytes: How much of the current work is done.
         total_bytes: The size of the current work.
     """
 
     def __init__(self, wait_s: float | None = None) -> None:
         self.is_intact: dict[Content, bool] = {}
+        self.replaced: set[Content] = set()
         self.read_bytes = self.total_bytes = 0
         self._wait_s = wait_s
         self._task: asyncio.Task[None] | None = None

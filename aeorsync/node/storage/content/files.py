@@ -44,7 +44,8 @@ _SMALL_FILE = 64 << 10
 """Files up to this size are sent to a shared store without checking if it has them."""
 _CHUNKS_PER_READ = 64
 """Chunks read at a time by `FileReader.single_chunk_hashes`."""
-LOST_RETENTION_MS: Final = 7 * 24 * 3_600_000
+LOST_RETENTION_MS: Final = 30 * 24 * 3_600_000
+"""As long as old versions are kept by default, so that a device can still repair one."""
 
 
 class LostChunkError(CorruptError):

@@ -48,7 +48,7 @@ from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.snapshots.snapshots import RetainedTree, retained_trees
 from aeorsync.node.storage.store.base import Store
 from aeorsync.node.storage.store.checking import check_in_order
-from aeorsync.node.storage.tree.snapshot_records import SNAPSHOTS
+from aeorsync.node.storage.tree.snapshot_records import SNAPSHOTS, history_owner_key
 from aeorsync.node.storage.tree.views import NodeCache, View
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.progress import Progress, ignore_progress
@@ -57,6 +57,7 @@ from aeorsync.runtime.redact import format_tree_key
 _PAGE = 1000
 CURRENT = "current"
 DELETED = "deleted"
+OLD_VERSION = "old version"
 MAX_FINDINGS = 10_000
 """Maximum number of findings that are listed. Further findings are only counted."""
 
@@ -67,7 +68,7 @@ class Finding(msgspec.Struct, frozen=True):
     kind: str  # `file`, `entry`, `node`, `chunk`, `snapshot`, `feed`, `conflict` or `database`
     path: str | None  # the path that has the problem; None when it belongs to no path
     text: str  # the problem in one sentence
-    # `CURRENT`, `DELETED`, or the name of a snapshot's or fork's tree (`snapshot monday`).
+    # `CURRENT`, `DELETED`, `OLD_VERSION`, or the name of a snapshot or fork (`snapshot monday`).
     tree: str = CURRENT
 
 
@@ -289,6 +290,8 @@ class _VerificationRun:
             self.found.add("conflict", path, "is in conflict but missing from the conflict list")
         known = frozenset() if where == CURRENT else self._current_contents(key)
         may_lack = self._repository.placement.may_lack_content(key)
+        if where == DELETED and (owner := history_owner_key(key)) != key:
+            path, where = format_tree_key(owner), OLD_VERSION
         for version in entry.versions:
             if version.content not in known:
                 self._check_content(path, version, where, may_lack=may_lack)

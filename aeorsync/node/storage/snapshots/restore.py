@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from aeorsync.core import modes
 from aeorsync.core.auth.access import Access
 from aeorsync.core.merge import decode_winner, visible_versions
-from aeorsync.core.paths import ROOT, TreePath, from_key, parent, to_key
+from aeorsync.core.paths import ROOT, TreePath, from_key, is_inside, parent, to_key
 from aeorsync.core.restore_marker import RESTORED_BASE
 from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry, encode_entry
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
@@ -69,6 +69,14 @@ def contents_at(
     with repository.view() as view:
         for key, data in _live_entries_at(view.for_trees(*trees), path):
             yield from _returning_files(key, view.live_data(key), data)
+
+
+def replaced_contents(repository: Repository, path: TreePath, root: bytes) -> Iterator[Content]:
+    """Yield the current contents at and below a path that a restore of a tree would remove."""
+    with repository.view() as view:
+        for key, current, data in repository.diff_trees(view.head.root, root):
+            if current is not None and not is_system_key(key) and is_inside(from_key(key), path):
+                yield from (content for _, content in _returning_files(key, data, current))
 
 
 def _returning_files(

@@ -83,7 +83,8 @@ function restorePreview(path, at, canWrite, { changed, changes, unknown, stays: 
     const later = linkButton(pointInTimeLink(path, earliest), t`Show the earliest state`);
     return [emptyState("history", t`No files yet`, t`The first files were added ${formatTimeInSentence(earliest)}.`, later)];
   }
-  const text = t`No version from that time is available for ${listFirstNames(unknown, unrestoredCount)}. Those files will be left unchanged.`;
+  const outcome = unrestoredCount === 1 ? t`That file will be left unchanged.` : t`Those files will be left unchanged.`;
+  const text = `${t`No version from that time is available for ${listFirstNames(unknown, unrestoredCount)}.`} ${outcome}`;
   const expiry = t`The trash does not go back that far, so deleted files may stay missing.`;
   const warning = `${mayOmitDeleted ? `${expiry} ` : ""}${unknown.length ? text : ""}${describeSkippedPrivateFolders(skippedPrivate)}${describeOmittedTemporaryFiles(omitsTemporary, temporary)}`;
   const warningElement = !!warning && warningHint(h("span", null, warning));

@@ -1,21 +1,24 @@
 /** Node health: status, causes, remedies and disk usage. */
 import { displayName } from "../files/names.js";
 import { statusBadge } from "../parts/components.js";
+import { copyableText } from "../parts/dialogs.js";
 import { h, linkButton, listItem } from "../parts/dom.js";
 import { formatCount, formatDuration, formatList, formatNumber, formatSize } from "../parts/formatting.js";
 import { warningHint } from "../parts/icons.js";
 import { t } from "../parts/translation.js";
 
 /** @typedef {import("../api-types.js").Stats} Stats @typedef {import("../api-types.js").Task} Task */
+/** @typedef {import("../parts/attention.js").AttentionItem} AttentionItem */
 /** @typedef {{text: string, href?: string, label?: string}} HealthWarning */
 
 const MAX_NAMED_FILES = 5;
 
-/** @param {Stats} stats @param {Task[]} tasks */
-export function healthSection(stats, tasks) {
+/** @param {Stats} stats @param {Task[]} tasks @param {AttentionItem[]} attention */
+export function healthSection(stats, tasks, attention) {
   const { identity, counts, sizes, memory } = stats;
   const reasons = healthWarnings(stats, tasks);
-  const isFull = stats.health.status !== "healthy";
+  const damage = attention.filter(({ kind }) => kind === "damage");
+  const isSerious = damage.length > 0 || stats.health.status !== "healthy";
   const nodeBytes = sizes.chunk_bytes + sizes.metadata_bytes;
   const statistic = (/** @type {string} */ name, /** @type {string} */ value) =>
     h("div", null, h("dt", null, name), h("dd", null, value));
@@ -26,8 +29,9 @@ export function healthSection(stats, tasks) {
       "header",
       null,
       h("h2", null, t`This node`),
-      reasons.length ? statusBadge(isFull ? "bad" : "waiting", t`Needs attention`) : statusBadge("good", t`Healthy`),
+      isSerious || reasons.length ? statusBadge(isSerious ? "bad" : "waiting", t`Needs attention`) : statusBadge("good", t`Healthy`),
     ),
+    damage.flatMap(({ text, command }) => [warningHint(h("span", { lang: "en" }, text)), command && copyableText(command, t`Command`)]),
     reasons.map(({ text, href, label }) =>
       warningHint(h("span", null, text), href && linkButton(href, label)),
     ),
