@@ -10,7 +10,8 @@ of adjacent words. A save is closer to the version with which it shares more of 
     has every line that the edit added                          the later version
     has other words in place of a short added line              the earlier version
     has most of the edit's new words, or adds mainly its lines  the later version
-    has another number in an added line, except in a log        either
+    changes one number in the only added line, unless earlier   either
+    lines have the same words
     lacks text that the edit inserted, and keeps the rest       the earlier version
     changes the same words as the edit, or replaces everything  either
 
@@ -158,7 +159,9 @@ def find_origin(save: Text, versions: Sequence[Text]) -> Origin:
         newest_match = newest_match or match
         if match is EditMatch.STALE:
             closest = position
-        elif match is not EditMatch.TIE and _quotes(save, versions[closest], versions[:closest]):
+        elif match is not EditMatch.TIE and _has_text_introduced_by(
+            save, versions[closest], versions[:closest]
+        ):
             break
     if closest == newest:
         return Origin(newest_match or EditMatch.TIE, newest)
@@ -181,7 +184,7 @@ def _checksum(line: str) -> bytes:
     return zlib.crc32(line.encode(errors="surrogatepass")).to_bytes(_CHECKSUM_SIZE)
 
 
-def _quotes(save: Text, version: Text, older: Iterable[Text]) -> bool:
+def _has_text_introduced_by(save: Text, version: Text, older: Iterable[Text]) -> bool:
     """Whether a save has something that first appeared in a version."""
     return bool((save.word_pairs & version.word_pairs).difference(*(v.word_pairs for v in older)))
 

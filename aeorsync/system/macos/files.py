@@ -90,7 +90,7 @@ def is_open_elsewhere(descriptor: int) -> bool:  # noqa: ARG001
 
 def is_open_for_writing(descriptor: int) -> bool:
     """Search the processes, because macOS has no leases. Only a file in use costs that much."""
-    may_be_open_elsewhere = open_files.USE_TEST.load()
+    may_be_open_elsewhere = open_files.SOLE_DESCRIPTOR_CHECK.load()
     if may_be_open_elsewhere is not None and not may_be_open_elsewhere(descriptor):
         return False
     processes = open_files.PROCESSES.load()

@@ -36,7 +36,12 @@ from tests.support.folders.local import texts
 
 FEATURES = [
     *(module.FEATURE for module in (access_lists, attributes, fsevents, mounts, renames)),
-    *(identifiers.BOOT_ID, identifiers.MACHINE_ID, open_files.PROCESSES, open_files.USE_TEST),
+    *(
+        identifiers.BOOT_ID,
+        identifiers.MACHINE_ID,
+        open_files.PROCESSES,
+        open_files.SOLE_DESCRIPTOR_CHECK,
+    ),
 ]
 TAGS = "com.apple.metadata:_kMDItemUserTags"
 EVERYONE = bytes.fromhex("abcdefabcdefabcdefabcdef0000000c")
@@ -135,7 +140,7 @@ def test_without_the_library_every_call_falls_back_and_is_recorded(
         (attributes.FEATURE, "fgetxattr"),
         (attributes.FEATURE, "fremovexattr"),
         (access_lists.FEATURE, "acl_set_fd_np"),
-        (open_files.USE_TEST, "ffsctl"),
+        (open_files.SOLE_DESCRIPTOR_CHECK, "ffsctl"),
         (open_files.PROCESSES, "proc_listpids"),
         (open_files.PROCESSES, "proc_pidinfo"),
         (open_files.PROCESSES, "proc_pidfdinfo"),

@@ -13,8 +13,8 @@ in the ledger therefore has a lower generation.
 Each generation is keyed by cluster and remote path, so a folder that is synced with two servers
 has two. If the disk cannot store the generation, a rollback cannot be detected.
 
-A client that closes a completely synced folder ends the generation with its cursor. That tells the
-next computer which of the missing files have been on the disk (`guard.unsent_deletions`).
+A client that closes a completely synced folder appends its cursor to the generation. That tells
+the next computer which of the missing files have been on the disk (`guard.unsent_deletions`).
 """
 
 from collections.abc import Iterator
@@ -113,9 +113,8 @@ class Generation:
             if self.is_rolled_back or not (known and known[-1].endswith(self._token)):
                 return
             has_gaps = self._ledger.has_pending() or journal.hidden or journal.server_in_doubt
-            sends_deletions = (journal.deletion_flags or "").startswith("1")
             cursor = journal.cursor or ""
-            is_usable = sends_deletions and not has_gaps and _CURSOR.fullmatch(cursor)
+            is_usable = not (has_gaps or journal.sends_no_deletions) and _CURSOR.fullmatch(cursor)
             if is_usable and self.compare(scope) is RelativeAge.SAME:
                 journal.generation = self._write_next(scope, self._patterns_marker() + cursor)
 

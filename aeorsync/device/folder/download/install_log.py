@@ -12,8 +12,8 @@ the *source* of each rename, which is usually a staged file:
 
 That deletion is held, because the user may instead have deleted the source.
 
-The record is only valid if the sources are durable. Where they are not, syncing them would slow
-down every small change. Such a record is not synced either, and counts only until the next boot.
+The sources of a small batch are not flushed, because that would slow down every small change. A
+power failure can remove them, so their record is not flushed either, and counts only until a boot.
 """
 
 from collections.abc import Container, Iterator, Sequence

@@ -630,6 +630,11 @@ class Journal:
         """Replaced versions that a program may still have open (`saves.bases`)."""
         self.tombstones = Tombstones(file, texts)
 
+    @property
+    def sends_no_deletions(self) -> bool:
+        """Whether the last pass had options that send no local deletions."""
+        return (self.deletion_flags or "").startswith("0")
+
     def request_listing(self) -> None:
         """Have the server list all paths again, in a full pass.
 

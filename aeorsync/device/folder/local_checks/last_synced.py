@@ -94,7 +94,7 @@ def _read_private_states(
 
 def _find_missing(root: SafeRoot, ledger: Ledger) -> dict[str, bytes]:
     """Return the content of each synced path whose deletion the next pass would have sent."""
-    if (ledger.journal.deletion_flags or "").startswith("0"):
+    if ledger.journal.sends_no_deletions:
         return {}
     left_out = deselected.read_versions(ledger)
     return {

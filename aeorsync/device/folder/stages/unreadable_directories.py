@@ -57,7 +57,7 @@ def _read_ctime(root: SafeRoot, path: str) -> int | None:
 
 
 def _may_write(root: SafeRoot, path: str) -> bool:
-    """Whether the user can write into a directory, or could have allowed that for a while."""
+    """Whether the user can write into a directory, or owns it and so could make it writable."""
     with suppress(OSError):
         return os.access(root.path / path, os.W_OK | os.X_OK) or files.is_own(root.path / path)
     return False

@@ -61,11 +61,7 @@ async def describe_safety(node: Node) -> SafetyReply:
     copies = min((one for one in all_copies if one is not None), default=None)
     shortfall = _combine_shortfalls(view.find_shortfall(counts, own_id), others)
     if len(view.members) == 1 and not (shortfall and await counts_copies(node)):
-        state, text = "single", "This is the only server."
-        if node.member.peers():
-            text = "No other server reports copies of the files."
-        if own.is_damaged:
-            text += " Some files are damaged."
+        state, text = "single", _describe_sole_member(node, own)
         copies = shortfall = None
     elif own.inventory is None or own_id not in view.compared:
         state, text = "unknown", "This server is still counting its files."
@@ -87,6 +83,13 @@ async def describe_safety(node: Node) -> SafetyReply:
             for one in sorted(view.members, key=lambda one: (one != own_id, view.name(one)))
         ],
     )
+
+
+def _describe_sole_member(node: Node, own: NodeReport) -> str:
+    text = "This is the only server."
+    if node.member.peers():
+        text = "No other server reports copies of the files."
+    return f"{text} Some files are damaged." if own.is_damaged else text
 
 
 def _combine_shortfalls(own: Shortfall | None, others: Iterable[NodeReport]) -> Shortfall | None:

@@ -83,7 +83,7 @@ def _load_process_calls() -> ProcessCalls:
     return calls
 
 
-def _load_use_test() -> Callable[[int], bool]:
+def _load_descriptor_check() -> Callable[[int], bool]:
     ffsctl = bind("ffsctl", c_int, c_int, c_ulong, c_void_p, c_uint)
 
     def may_be_open_elsewhere(descriptor: int) -> bool:
@@ -94,5 +94,5 @@ def _load_use_test() -> Callable[[int], bool]:
 
 
 PROCESSES: Final = NativeFeature("proc_pidfdinfo", _load_process_calls)
-USE_TEST: Final = NativeFeature("FSIOC_FD_ONLY_OPEN_ONCE", _load_use_test)
+SOLE_DESCRIPTOR_CHECK: Final = NativeFeature("FSIOC_FD_ONLY_OPEN_ONCE", _load_descriptor_check)
 """Tells with one system call that a descriptor is the only one of its file."""
