@@ -84,13 +84,14 @@ def test_push_delivers_versions_that_another_author_replaced(
     excludes: tuple[str, ...] | None,
 ) -> None:
     push_changes(ours, peer, excludes=excludes)
-    shared = [put(ours, "/shared", b"%d" % at, by=by) for at, by in enumerate((BO, ADA))]
+    authors = (BO, BO, ADA, ADA)
+    saves = [put(ours, "/shared", b"%d" % at, by=by).content for at, by in enumerate(authors)]
     put(ours, "/shared", b"last", by=last_author)
     draft = put(ours, "/own", b"draft", by=ADA)
     put(ours, "/own", b"final", by=ADA)
     assert not push_changes(ours, peer, excludes=excludes).is_partial
-    contents = {version.content for version in shared}
-    assert theirs.stored_contents({*contents, draft.content}) == contents
+    delivered = {saves[1], saves[3]} if last_author is BO else {saves[1]}
+    assert theirs.stored_contents({*saves, draft.content}) == delivered
 
 
 @pytest.mark.parametrize("obstacle", ["the sender lacks it", "the disk is nearly full"])

@@ -1,13 +1,14 @@
 """Selects the old versions whose content a pushing peer uploads together with their records.
 
 A node cannot fetch history from a peer behind NAT (`cluster.placement.history_fetcher`). It
-therefore requests the versions of a file that several authors have changed, which the history
-protects (`storage.maintenance.thinning`). One author's intermediate saves are not requested,
-because uploading each of them would delay the current files.
+therefore requests each version that another author replaced, which the history protects
+(`storage.maintenance.thinning`). The page waits for these. The saves that an author replaced with
+their own are not requested, because uploading each of them would delay the current files.
 """
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable
+from itertools import pairwise
 from operator import attrgetter
 
 from aeorsync.core.merge import visible_versions
@@ -27,7 +28,7 @@ def list_history_chunks(
 
     Versions that need a chunk in ``missing``, which the sender lacks, are left out.
     """
-    contents = _list_shared_versions(repository, items)
+    contents = _list_overwritten_contents(repository, items)
     absent = contents - repository.stored_contents(contents)
     if not absent:
         return []
@@ -42,10 +43,10 @@ def list_history_chunks(
     return list(ChunkLookup().find(repository, fitting, lost, SpaceCheck(repository)).wanted)
 
 
-def _list_shared_versions(
+def _list_overwritten_contents(
     repository: Repository, items: Collection[IncomingEntry]
 ) -> set[Content]:
-    """Return the replaced files that belong here, of the paths with more than one author."""
+    """Return the files that belong here and that another author replaced."""
     replaced = defaultdict[bytes, list[Version]](list)
     for item in items:
         past = parse(item.key, encode_entry(item.entry)) if is_history(item) else None
@@ -56,10 +57,9 @@ def _list_shared_versions(
         return {
             version.content
             for key, versions in replaced.items()
-            if _has_several_authors(versions, offered.get(key) or view.entry(key))
-            and repository.placement.is_placed_here(key)
+            if repository.placement.is_placed_here(key)
             and repository.version_retention_s(from_key(key))
-            for version in versions
+            for version in _replaced_by_others(versions, offered.get(key) or view.entry(key))
         }
 
 
@@ -68,6 +68,11 @@ def is_history(item: IncomingEntry) -> bool:
     return item.key.startswith(REPLACED)
 
 
-def _has_several_authors(replaced: list[Version], current: Entry | None) -> bool:
-    versions = replaced if current is None else [*replaced, visible_versions(current).winner]
-    return len({(one.author, one.node) for one in versions}) > 1
+def _replaced_by_others(replaced: list[Version], current: Entry | None) -> list[Version]:
+    """Return the versions of one path that are followed by a version of another author."""
+    versions = sorted(replaced, key=attrgetter("stamp"))
+    if current is not None:
+        versions.append(visible_versions(current).winner)
+    return [
+        old for old, new in pairwise(versions) if (old.author, old.node) != (new.author, new.node)
+    ]
