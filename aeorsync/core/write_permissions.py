@@ -20,8 +20,8 @@ from collections.abc import Callable, Iterable
 from itertools import chain
 from typing import Final
 
-from aeorsync.core.equivalent_paths import unicode_forms
-from aeorsync.core.globs import Filter
+from aeorsync.core.equivalent_paths import to_nfc, unicode_forms
+from aeorsync.core.globs import Filter, Glob, is_literal_path, literal_prefix
 from aeorsync.core.paths import ROOT, TreePath, is_inside
 from aeorsync.core.policies import PolicyTable
 from aeorsync.errors import BadRequestError
@@ -40,6 +40,21 @@ def writable_filter(table: PolicyTable, node_id: int) -> Filters:
         return _build_filter(_write_boundaries_by_level(table, node_id))
     except BadRequestError:
         return NOTHING
+
+
+def passes_whole_folder(filters: Filters, folder: str) -> bool:
+    """Whether every path below a folder certainly passes."""
+    paths, excludes = filters
+    inside = to_nfc(folder).rstrip("/") + "/"
+    for text in excludes or ():
+        prefix = to_nfc(literal_prefix(text)).rstrip("/") + "/"
+        if text.startswith("!") or inside.startswith(prefix) or prefix.startswith(inside):
+            return False
+    subtrees = (text for text in paths or ("/**",) if text.endswith("/**"))
+    return any(
+        is_literal_path(text[:-2]) and Glob.parse(text).matches(f"{folder.rstrip('/')}/name")
+        for text in subtrees
+    )
 
 
 def check_writer_policies(table: PolicyTable) -> None:

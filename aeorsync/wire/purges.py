@@ -90,6 +90,8 @@ class PurgeState(msgspec.Struct, frozen=True, omit_defaults=True):
         nodes: The cluster members, except those that peer connection filters exclude from the
             path.
         old_versions: Whether only old versions were purged. Absent if everything was.
+        unacknowledged: The names of the members whose acknowledgement some content still waits
+            for. Absent if there are none.
     """
 
     id: str
@@ -99,6 +101,7 @@ class PurgeState(msgspec.Struct, frozen=True, omit_defaults=True):
     entries: int
     nodes: list[PurgingNode]
     old_versions: bool = False
+    unacknowledged: list[str] = []
 
 
 class PurgesReply(ListReply, frozen=True):

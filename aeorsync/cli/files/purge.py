@@ -77,6 +77,11 @@ _SNAPSHOT_LOSS_NOTICE: Final = "A snapshot that holds an old version of a file l
 _MOVED_LOSS_NOTICE: Final = (
     "These were moved from here, and lose their history and trash from before the move: {}"
 )
+_ACKNOWLEDGEMENT_ADVICE: Final = (
+    "That takes a few hours. If it takes longer, bring these nodes online or remove them. A node "
+    "must sync with --direction both; to keep it from sending files, start it with "
+    "--replica-only. A filter that hides files with limited copies can also hold this up."
+)
 _PRIVATE_KEPT_NOTICE: Final = "The private folder itself is kept. To purge it: {}"
 _DELETED_PRIVATE_NOTICE: Final = "A private folder that was at this path is kept. To purge it: {}"
 _PRIVATE_COPIES_NOTICE: Final = (
@@ -437,9 +442,19 @@ def _render_purge_list(reply: JsonOf[PurgesReply]) -> Iterable[Text]:
             drawn += _format_pending_nodes(one) or _wrap_indented(
                 "all nodes have removed the earlier entries", "dim"
             )
+            drawn += _format_awaited_members(one)
             continue
         drawn += _format_pending_nodes(one) or _wrap_indented("gone from all nodes", "green")
+        drawn += _format_awaited_members(one)
     return drawn
+
+
+def _format_awaited_members(one: JsonOf[PurgeState]) -> list[Text]:
+    """Return the lines about the members that have not acknowledged a purge yet."""
+    if not (names := one.get("unacknowledged")):
+        return []
+    lines = _wrap_indented(f"not yet acknowledged by {_format_first_names(names)}", "yellow")
+    return lines + _wrap_indented(_ACKNOWLEDGEMENT_ADVICE, "dim")
 
 
 def _format_pending_nodes(one: JsonOf[PurgeState]) -> list[Text]:
@@ -449,5 +464,7 @@ def _format_pending_nodes(one: JsonOf[PurgeState]) -> list[Text]:
 
 
 def _wrap_indented(words: str, style: str) -> list[Text]:
-    lines = textwrap.wrap(words, _WIDTH, initial_indent="  ", subsequent_indent="    ")
+    lines = textwrap.wrap(
+        words, _WIDTH, initial_indent="  ", subsequent_indent="    ", break_on_hyphens=False
+    )
     return [Text(line, style) for line in lines]

@@ -24,7 +24,7 @@ from functools import partial
 from typing import Final
 
 from aeorsync.core.addresses import parse_address
-from aeorsync.core.paths import TreePath, from_key
+from aeorsync.core.paths import TreePath
 from aeorsync.core.policies import has_writer
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.replication.topology import Topology
@@ -64,7 +64,7 @@ from aeorsync.node.cluster.peers.records import (
     RemovalSide,
     parse_peer_settings,
 )
-from aeorsync.node.cluster.peers.scope import WriteRights, filters_allow_path_from
+from aeorsync.node.cluster.peers.scope import WriteRights
 from aeorsync.node.cluster.peers.sync_stats import CycleStopped, SyncStats
 from aeorsync.node.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.node.cluster.placement.departure import Departure
@@ -199,7 +199,6 @@ class Member:
         self.connections = PeerConnectionRegistry(
             self._context, self.roster, self.dial_active_peers, versionless
         )
-        repository.placement.filtered_from = self._nodes_filtered_from
         self.mesh = Mesh(self._context, self.connections, self.roster, self.roles.leaving_nodes)
         self._watch = PresenceWatch(
             self.connections.all.values, wall, defaults.detector.heartbeat_s
@@ -496,14 +495,6 @@ class Member:
             and connection.record.start_time is None
             and self._context.defaults.auto_sync
         ]
-
-    def _nodes_filtered_from(self, key: bytes) -> set[int]:
-        """Return the peers that a filter keeps from the path with a tree key. Thread-safe."""
-        return {
-            record.peer_id
-            for record in self.connections.records()
-            if not filters_allow_path_from(record.peer_id, from_key(key), [record])
-        }
 
     def _has_several_sources(self) -> bool:
         """Return whether more than one peer may send files to this node, now or soon."""

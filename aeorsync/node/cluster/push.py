@@ -201,7 +201,12 @@ class PushCycle:
         connection = context.connection
         header = self.make_header(page)
         if self._records_position and not (self.report.is_partial or page.has_more):
-            header = replace(header, knowledge=self._knowledge_to_send(known), offered=offered)
+            header = replace(
+                header,
+                knowledge=self._knowledge_to_send(known),
+                offered=offered,
+                taken_filters=None if offered is None else self._peer_filters,
+            )
         frames = entry_frames(page.items)
         files = await blocking.run(_page_file_keys, page) if page.items else {}
         file_bytes = sum(file.size for file in files)

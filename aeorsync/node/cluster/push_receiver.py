@@ -247,12 +247,17 @@ class PushReceiver:
 
 async def _record_vectors(repository: Repository, offer: Offer, policy: PushPolicy) -> None:
     """Record what this node knows, and was offered, once an offer has been applied in full."""
-    knowledge, offered = offer.header.knowledge, offer.header.offered
+    header = offer.header
+    knowledge, offered = header.knowledge, header.offered
     takes_everything = not (policy.sync_paths or policy.excludes)
     if knowledge is not None and takes_everything and is_valid_knowledge(knowledge):
         await blocking.run(repository.add_knowledge, dict(knowledge))
     if offered is not None and is_valid_knowledge(offered):
-        await blocking.run(record_offer, repository, offer.header.node_id, offered)
+        ours, theirs = (policy.sync_paths, policy.excludes), (header.sync_paths, header.excludes)
+        earlier = header.taken_filters or ours
+        await blocking.run(
+            record_offer, repository, header.node_id, offered, ours, theirs, earlier
+        )
 
 
 def _stream_of(header: OfferHeader) -> tuple[int, bool]:

@@ -1,13 +1,20 @@
 """Tests that content with limited copies waits for absent members, however long they are away."""
 
 from functools import partial
+from itertools import permutations
 
 import pytest
 
 from aeorsync.core.paths import parse
+from aeorsync.core.replication.topology import Topology
 from aeorsync.core.times import DAY_MS, HOUR_MS
 from aeorsync.node.cluster.acknowledgements.voters import Voters
-from aeorsync.node.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
+from aeorsync.node.cluster.peers.records import (
+    DisconnectedNodes,
+    PeerConnectionRecord,
+    PeerConnectionStore,
+    RemovalSide,
+)
 from aeorsync.node.storage.changes.operations import copy, delete
 from aeorsync.node.storage.commit.replaced_versions import past_versions
 from aeorsync.node.storage.content.files import LostChunkError
@@ -15,6 +22,7 @@ from aeorsync.node.storage.maintenance.purging import PurgeWorker
 from aeorsync.node.storage.maintenance.scrub import scrub
 from aeorsync.node.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.node.storage.maintenance.verify import verify
+from aeorsync.node.storage.records.node_metadata import NodeMetadata, NodeMetadataStore
 from aeorsync.node.storage.records.purges import purge_and_record
 from aeorsync.node.storage.snapshots import snapshots
 from aeorsync.node.storage.snapshots.purge import preview_purge
@@ -111,17 +119,12 @@ async def test_content_waits_for_the_tree_of_a_snapshot_that_has_only_been_annou
     assert all(node.holds(it.content) for node in it.keepers)
 
 
-@pytest.mark.parametrize("absence", ["none", "removed", "filtered"])
-async def test_content_goes_once_all_members_that_may_list_it_know(
-    it: Story, absence: str
-) -> None:
+@pytest.mark.parametrize("absence", ["none", "removed"])
+async def test_content_goes_once_all_members_know(it: Story, absence: str) -> None:
     holder = it.keepers[0]
-    if absence != "none":
-        isolate(it, it.writer)
     if absence == "removed":
+        isolate(it, it.writer)
         holder.members.remove(it.writer.id)
-    elif absence == "filtered":
-        holder.placement.filtered_from = lambda _: {it.writer.id}
     holder.repository.policies.update(FOLDER, {"keep_versions": 0}).result(0)
     put(holder.repository, it.path, b"another cut")
     await clean_up_after(it, 2 * DAY_MS)
@@ -136,13 +139,18 @@ async def test_a_member_with_a_filter_lets_the_history_expire(
     it: Story, member: str, *, pushes: bool
 ) -> None:
     holder = it.keepers[0]
+    if member.startswith("leaf"):
+        facts = NodeMetadata("leaf", topology=Topology.EXPLICIT)
+        NodeMetadataStore(it.writer.repository, facts).publish()
+        await it.run.quiet()
     filter_out(it, it.writer, "/d/**" if member == "leaf without the folder" else "/other/**")
     if member.startswith("leaf"):
-        it.run.apart |= {frozenset((it.writer.id, node.id)) for node in it.keepers}
-        for node in it.keepers:
+        for node in (one for one in it.run.up() if one not in (it.writer, it.keepers[1])):
+            it.run.apart.add(frozenset((it.writer.id, node.id)))
             for one, other in ((node, it.writer), (it.writer, node)):
                 gone = PeerConnectionRecord(id=other.id, address="")
                 PeerConnectionStore(one.repository).remove(gone)
+                DisconnectedNodes(one.repository).add(other.id, RemovalSide.HERE)
     holder.repository.policies.update(FOLDER, {"keep_versions": 0}).result(0)
     author = it.writer if member == "filtered author" else holder
     put(author.repository, it.path, b"another cut")
@@ -185,6 +193,79 @@ async def test_a_member_acknowledges_nothing_while_its_source_of_the_folder_is_a
     for _ in range(4):
         await clean_up_after(it, 2 * DAY_MS)
     assert all(node.holds(film) for node in it.keepers)
+
+
+def keep_routes(it: Story, routes: dict[tuple[int, int], tuple[str, ...]]) -> None:
+    """Leave only some peer connections, each with the paths that it excludes."""
+    for one, other in permutations(it.run.up(), 2):
+        excludes = routes.get((one.id, other.id), routes.get((other.id, one.id)))
+        if excludes is None:
+            it.run.apart.add(frozenset((one.id, other.id)))
+            DisconnectedNodes(one.repository).add(other.id, RemovalSide.HERE)
+        else:
+            connect(one, other, *excludes)
+
+
+async def copy_in_isolation(it: Story) -> None:
+    """Let the writer copy the file while the holders clean up."""
+    isolate(it, it.writer)
+    it.writer.repository.commit(lambda draft: copy(draft, it.path, parse("/d/kept"))).result(0)
+    await exchange_acknowledgements(it, 4)
+    await clean_up_after(it, 2 * DAY_MS, deleted=True)
+
+
+@pytest.mark.parametrize("relays", [1, 2])
+async def test_content_stays_for_a_member_whose_relay_was_not_sent_the_deletion(
+    it: Story, relays: int
+) -> None:
+    """The deletion takes a second route, which opens only after the member has gone offline."""
+    assert await it.drops()
+    (author, detour), member = it.keepers, it.writer
+    [relay] = (node for node in it.run.up() if node not in (author, detour, member))
+    source = relay if relays == 1 else detour
+    keep_routes(
+        it,
+        {
+            (author.id, relay.id): ("/d/**",),
+            (author.id, detour.id): (),
+            (detour.id, relay.id): (),
+            (source.id, member.id): ("/other/**",),
+        },
+    )
+    await exchange_acknowledgements(it)
+    closed = frozenset((author.id, detour.id))
+    it.run.apart.add(closed)
+    author.repository.commit(lambda draft: delete(draft, it.path)).result(0)
+    await exchange_acknowledgements(it, 5)
+    it.run.apart.remove(closed)
+    await copy_in_isolation(it)
+    assert all(node.holds(it.content) for node in it.keepers)
+
+
+@pytest.mark.parametrize("pushes", [False, True], ids=["pulled", "pushed"])
+async def test_content_stays_for_a_file_that_a_narrowed_filter_left_behind(
+    it: Story, *, pushes: bool
+) -> None:
+    await exchange_acknowledgements(it, pushes=pushes)
+    filter_out(it, it.writer, it.path)
+    it.keepers[0].repository.commit(lambda draft: delete(draft, it.path)).result(0)
+    await exchange_acknowledgements(it, 4, pushes=pushes)
+    assert await it.drops()
+    await copy_in_isolation(it)
+    assert all(node.holds(it.content) for node in it.keepers)
+
+
+async def test_a_member_that_has_no_file_behind_its_filter_lets_the_history_expire(
+    it: Story,
+) -> None:
+    holder, path = it.keepers[0], parse("/d/hidden/film")
+    filter_out(it, it.writer, "/d/hidden/**")
+    holder.repository.policies.update(FOLDER, {"keep_versions": 0}).result(0)
+    film = put(holder.repository, path, b"the film").content
+    put(holder.repository, path, b"another cut")
+    await exchange_acknowledgements(it, 4)
+    await clean_up_after(it, 2 * DAY_MS)
+    assert not holder.holds(film)
 
 
 async def test_acknowledgements_of_filtered_members_come_to_rest(it: Story) -> None:

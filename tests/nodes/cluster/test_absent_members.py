@@ -1,14 +1,18 @@
 """Commands that cannot be undone refuse to run while they would destroy what a node lacks."""
 
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from aeorsync import Client
 from aeorsync.config.values import Exit
 from tests.support.commands.processes import SOON, Run
+from tests.support.messages import assert_mentions
 from tests.support.nodes.idle import await_idle
 from tests.support.nodes.processes import NodeProcess, pair, wait_until
+
+OPPOSITE = {"pull": "push", "push": "pull"}
 
 
 def test_private_renew_waits_for_the_changes_of_an_offline_node(tmp_path: Path, run: Run) -> None:
@@ -78,3 +82,39 @@ def test_restricted_members_acknowledge_a_purge_in_a_limited_folder(
             return [node["done"] for node in purge["nodes"]]
 
         wait_until(lambda: list_finished() == [True, True], 60)
+
+
+@pytest.mark.parametrize("direction", ["pull", "push"])
+def test_a_purge_names_the_one_way_member_that_it_waits_for(
+    tmp_path: Path, run: Run, direction: str
+) -> None:
+    flags = (*SOON, "--tombstone-retention", "3s")
+    with (
+        NodeProcess(tmp_path / "a", *flags) as a,
+        a.start_peer(tmp_path / "b", *flags, "--name", "attic", "--topology", "explicit") as b,
+    ):
+        a.request_json("PUT", "/sync/policies", json={"path": "/films", "copies": 1})
+        a.put("/films/one", b"a film")
+        wait_until(lambda: "/films/one" in b.paths())
+        await_idle(a, b)
+        b.request_json("PATCH", f"/sync/peers/{a.node_id}", json={"direction": direction})
+        a.request_json(
+            "PATCH", f"/sync/peers/{b.node_id}", json={"direction": OPPOSITE[direction]}
+        )
+        a.request_json("POST", "/system/purges", json={"path": "/films/one"})
+
+        def read_state() -> dict[str, Any]:
+            return a.request_json("GET", "/system/purges")["items"][0]
+
+        wait_until(lambda: read_state().get("unacknowledged") == ["attic"])
+        shown = run("purge", "--status", *a.client_flags, code=Exit.PROBLEMS).stdout.decode()
+        assert_mentions(" ".join(shown.split()), "attic", "--direction both", "--replica-only")
+        assert max(map(len, shown.splitlines())) <= 80
+
+        b.stop()
+        b.flags += ("--replica-only", "on")
+        b.start()
+        for one, other in ((a, b), (b, a)):
+            one.request_json("PATCH", f"/sync/peers/{other.node_id}", json={"direction": "both"})
+        wait_until(lambda: [node["done"] for node in read_state()["nodes"]] == [True, True], 60)
+        assert "unacknowledged" not in read_state()

@@ -12,6 +12,7 @@ from aeorsync.core.auth.management import Manager
 from aeorsync.core.equivalent_paths import to_nfc_path
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.tree import merkle
+from aeorsync.core.versions import Entry
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
@@ -32,6 +33,7 @@ from aeorsync.node.api.web.endpoint import (
     json_response,
 )
 from aeorsync.node.cluster.peers.scope import PeerScope, filters_split_folder
+from aeorsync.node.storage.maintenance.awaited_history import AwaitedHistory
 from aeorsync.node.storage.records.purges import (
     Purge,
     changed_since_preview_error,
@@ -262,9 +264,19 @@ def _purge_states(
                         _node_purge_state(node, one, at, at in connected_ids) for at in affected
                     ],
                     old_versions=one.current is not None,
+                    unacknowledged=_list_awaited_members(node, one),
                 )
             )
     return PurgesReply(items)
+
+
+def _list_awaited_members(node: Node, purge: Purge) -> list[str]:
+    """Return the names of the members for which a node still keeps purged content."""
+    if BYTES_DEFERRED not in purge.remaining_work.values():
+        return []
+    unaware = AwaitedHistory(node.repository).list_unaware_members(Entry((purge.written,)))
+    names = node.member.node_names()
+    return [names.get(one) or str(one) for one in unaware]
 
 
 def _node_purge_state(node: Node, one: Purge, node_id: int, is_connected: bool) -> PurgingNode:  # noqa: FBT001

@@ -2,15 +2,20 @@
 
 They keep replaced, deleted and purged content until every member has acknowledged the change
 (`storage.maintenance.awaited_history`). A filter may hide that change from a member, so the nodes
-that have it also publish that they want it acknowledged. A member with a filter acknowledges the
-versions that it was offered (`storage.maintenance.offered`).
+that have it also publish that they want it acknowledged.
 
-Such a member can have a name for the content that the others never receive, such as a snapshot. It
-acknowledges no further offers until that name is gone, or until it has the content of a file.
+A member acknowledges a change only if it can no longer list the file as it was before. Either it
+has the change (`storage.maintenance.offered`), or all its sources have it and each file that it
+lists passes from one of them.
+
+A member with a filter can also have a snapshot or copy that refers to the content, and that the
+others never receive. It acknowledges no further offers until that is gone, or until it has the
+content of the copy.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import reduce
+from typing import Final
 
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import from_key
@@ -23,10 +28,18 @@ from aeorsync.core.replication.knowledge import (
     merge_knowledge,
 )
 from aeorsync.core.versions import Dot, Entry, decode_entry
-from aeorsync.node.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
+from aeorsync.node.cluster.peers.records import (
+    DisconnectedNodes,
+    PeerConnectionRecord,
+    PeerConnectionStore,
+)
 from aeorsync.node.cluster.peers.scope import WriteRights, filters_allow_path_from
 from aeorsync.node.storage.commit.replaced_versions import parse
-from aeorsync.node.storage.maintenance import offered
+from aeorsync.node.storage.maintenance.offered import (
+    PeerOffer,
+    read_limited_knowledge,
+    read_offers,
+)
 from aeorsync.node.storage.records.members import Members
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.tree.snapshot_records import (
@@ -37,13 +50,15 @@ from aeorsync.node.storage.tree.snapshot_records import (
 )
 from aeorsync.node.storage.tree.views import View, is_system_key
 
+_NO_OFFER: Final = PeerOffer({}, ())
+
 
 class ContentAcknowledgement:
     """What this node can acknowledge at one moment. Blocking.
 
     Attributes:
         offered: The value for `Ack.offered`.
-        wanted: The value for `Ack.wanted`.
+        to_request: The value for `Ack.wanted`.
         is_due: Whether another node waits for these values, or for this node's knowledge.
     """
 
@@ -51,52 +66,81 @@ class ContentAcknowledgement:
         self._repository, self._placement = repository, repository.placement
         self._node = repository.head.node
         self.offered: Knowledge = {}
-        self.wanted: Knowledge = {}
+        self.to_request: Knowledge = {}
         self.is_due = False
         if self._placement.was_ever_limited:
             self._plan(PeerConnectionStore(repository).load_all())
 
     def _plan(self, connections: Sequence[PeerConnectionRecord]) -> None:
         repository, members = self._repository, Members(self._repository)
-        offered.update_offered_by_all(repository, self._list_sources(connections))
-        # The knowledge is read before the trees, so the trees contain all that it covers.
-        known = repository.known_versions()
-        self.offered = offered.read_offered_by_all(repository, known)
+        # The vectors are read before the trees, so the trees contain all that they cover.
+        known, received = repository.known_versions(), read_limited_knowledge(repository)
+        sources = self._read_source_offers(connections)
         with repository.view() as view:
             acks = members.acks(view)
-            asked = _merge_wanted(acks, members.current_ids())
-            self.wanted = self._find_wanted(view, asked)
+            already_requested = _merge_wanted(acks, members.current_ids())
+            self.to_request = self._find_versions_to_request(view, already_requested)
+            self.offered = self._add_hidden_versions(view, received, sources)
             if self._has_hidden_names(view, connections):
                 published = acks[self._node].offered if self._node in acks else ()
                 self.offered = common_knowledge(dict(published), self.offered)
         own = acks.get(self._node) or Ack(self._node, 0, ())
         self.is_due = not (
-            is_subset(self.wanted, asked)
-            and is_subset(common_knowledge(self.wanted, known), dict(own.vector))
-            and is_subset(common_knowledge(self.wanted, self.offered), dict(own.offered))
+            is_subset(self.to_request, already_requested)
+            and is_subset(common_knowledge(self.to_request, known), dict(own.vector))
+            and is_subset(common_knowledge(self.to_request, self.offered), dict(own.offered))
         )
 
-    def _list_sources(self, connections: Sequence[PeerConnectionRecord]) -> set[int]:
-        """Return the members that this node has received changes from, and still accepts them."""
-        store = PeerConnectionStore(self._repository)
-        offering = offered.list_offering_nodes(self._repository)
-        return {
-            one.peer_id
-            for one in connections
-            if one.pulls and (one.peer_id in offering or store.pull_position(one))
-        }.intersection(Members(self._repository).current_ids())
+    def _read_source_offers(self, connections: Sequence[PeerConnectionRecord]) -> list[PeerOffer]:
+        """Return the offers of the members that have sent changes here, and may send more."""
+        repository = self._repository
+        store, offers = PeerConnectionStore(repository), read_offers(repository)
+        pulled = {one.peer_id for one in connections if store.pull_position(one)}
+        refused = {one.peer_id for one in connections if not one.pulls}
+        refused |= DisconnectedNodes(repository).all().keys() - {
+            one.peer_id for one in connections
+        }
+        sources = (pulled | offers.keys()) - refused
+        return [
+            offers.get(node, _NO_OFFER)
+            for node in Members(repository).current_ids()
+            if node in sources
+        ]
 
-    def _find_wanted(self, view: View, asked: Knowledge) -> Knowledge:
-        """Return ``asked`` together with the local changes whose content waits."""
-        wanted = dict(asked)
-        for incarnation, n in self._iter_waiting_changes(view, asked):
-            wanted[incarnation] = max(n, wanted.get(incarnation, 0))
-        return wanted
+    def _add_hidden_versions(
+        self, view: View, received: Knowledge, sources: Sequence[PeerOffer]
+    ) -> Knowledge:
+        """Add the versions that all sources have, unless a file here may be outdated."""
+        if not sources:
+            return received
+        everywhere = reduce(common_knowledge, (one.versions for one in sources))
+        if is_subset(everywhere, received) or self._may_list_outdated_file(view, sources):
+            return received
+        return merge_knowledge(received, everywhere)
 
-    def _iter_waiting_changes(self, view: View, asked: Knowledge) -> Iterator[Dot]:
+    def _may_list_outdated_file(self, view: View, sources: Sequence[PeerOffer]) -> bool:
+        """Whether this node lists a file whose content it may drop, and that no source updates."""
+        if self._node not in self._placement.nodes:  # it stores everything
+            return False
+        routes = [[Filter.parse(*one) for one in offer.filters] for offer in sources]
+        return any(
+            self._placement.is_limited_at(key)
+            and not any(all(one.passes(from_key(key)) for one in route) for route in routes)
+            and any(one.is_live_file for one in decode_entry(data).versions)
+            for key, data in view.walk()
+        )
+
+    def _find_versions_to_request(self, view: View, already_requested: Knowledge) -> Knowledge:
+        """Return ``already_requested`` together with the local changes whose content waits."""
+        to_request = dict(already_requested)
+        for incarnation, n in self._iter_waiting_changes(view, already_requested):
+            to_request[incarnation] = max(n, to_request.get(incarnation, 0))
+        return to_request
+
+    def _iter_waiting_changes(self, view: View, already_requested: Knowledge) -> Iterator[Dot]:
         for key, data in view.tombstones(system=True):
             entry = decode_entry(data)
-            if knows_all_versions(asked, entry):
+            if knows_all_versions(already_requested, entry):
                 continue
             past = parse(key, data) if key.startswith(REPLACED) else None
             if self._placement.may_be_partial(key, past.arrived_ms if past else None):
@@ -108,6 +152,9 @@ class ContentAcknowledgement:
     def _has_hidden_names(self, view: View, connections: Sequence[PeerConnectionRecord]) -> bool:
         """Whether this node may need content that the nodes which have it do not know it needs."""
         placement = self._placement
+        is_limited_node = self._node in placement.nodes  # any other node stores everything
+        if placement.has_missing_content or (is_limited_node and placement.is_catching_up):
+            return True
         rights = WriteRights(
             self._node, lambda: self._repository.policies.table, placement.roles.all
         )
@@ -115,11 +162,7 @@ class ContentAcknowledgement:
         hides_from_holders = not writable.accepts_everything or any(
             one.is_filtered and one.peer_id in placement.nodes for one in connections
         )
-        if not hides_from_holders:
-            return False
-        if placement.has_missing_content:
-            return True
-        if self._node not in placement.nodes:  # it stores everything
+        if not (hides_from_holders and is_limited_node):
             return False
         for key, data in view.walk(system=True):
             entry = decode_entry(data)

@@ -235,7 +235,7 @@ class TombstoneCollector:
     def _publish_knowledge(self, known: Knowledge, content: ContentAcknowledgement) -> None:
         vector = to_vector(known)
         if vector is not None:
-            offered, wanted = to_vector(content.offered) or (), to_vector(content.wanted) or ()
+            offered, wanted = to_vector(content.offered) or (), to_vector(content.to_request) or ()
             ack = Ack(self._node, self._wall.now_ms(), vector, offered, wanted)
             self._members.acknowledge(ack)
 

@@ -39,14 +39,14 @@ from msgspec.structs import replace
 
 from aeorsync.core.auth import access
 from aeorsync.core.auth.access import Access
-from aeorsync.core.equivalent_paths import to_nfc
-from aeorsync.core.globs import Filter, Glob, is_literal_path, literal_prefix
+from aeorsync.core.globs import Filter
 from aeorsync.core.policies import PolicyTable
 from aeorsync.core.write_permissions import (
     EVERYTHING,
     NOTHING,
     Filters,
     intersect_filters,
+    passes_whole_folder,
     writable_filter,
 )
 from aeorsync.node.cluster.peers.records import PeerConnectionRecord
@@ -143,29 +143,15 @@ def filters_allow_path_from(
 
 def filters_split_folder(folder: str, connection: PeerConnectionRecord) -> bool:
     """Whether a connection may pass some paths in a folder, and hide others."""
-    own = connection.sync_paths, connection.excludes
-    scopes = [
-        _cached_scope(own),
-        _cached_scope((connection.given_paths, connection.given_excludes)),
-    ]
+    both = (
+        (connection.sync_paths, connection.excludes),
+        (connection.given_paths, connection.given_excludes),
+    )
     passes_some = all(
-        one.filter.passes(folder) or one.filter.includes_paths_below(folder) for one in scopes
+        one.filter.passes(folder) or one.filter.includes_paths_below(folder)
+        for one in map(_cached_scope, both)
     )
-    return passes_some and not all(_passes_whole_folder(one, folder) for one in scopes)
-
-
-def _passes_whole_folder(scope: PeerScope, folder: str) -> bool:
-    """Whether every path below a folder certainly passes."""
-    inside = to_nfc(folder) + "/"
-    for text in scope.excludes or ():
-        prefix = to_nfc(literal_prefix(text)).rstrip("/") + "/"
-        if text.startswith("!") or inside.startswith(prefix) or prefix.startswith(inside):
-            return False
-    subtrees = (text for text in scope.sync_paths or ("/**",) if text.endswith("/**"))
-    return any(
-        is_literal_path(text[:-2]) and Glob.parse(text).matches(f"{folder}/name")
-        for text in subtrees
-    )
+    return passes_some and not all(passes_whole_folder(one, folder) for one in both)
 
 
 @lru_cache(64)

@@ -53,7 +53,6 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import prefetch
 from aeorsync.wire.brief import StateDigest, state_digest
 from aeorsync.wire.peers import ReportedCycle
-from aeorsync.wire.sync import DiffEnd
 
 MAX_PROBLEMS: Final = 100
 """Problems that a report lists; any more are only counted."""
@@ -208,7 +207,7 @@ async def run_cycle(
             applied = await apply_entries(context, complete.new_entries)
             report = report.with_page(complete, applied, plan.entries_sent)
             if ahead is None and not (lists_all or report.is_partial):
-                await _record_page(context, page.end, cursor)
+                await _record_page(context, page, cursor)
             cursor = page.end.cursor
             header = page.header
             report = replace(
@@ -247,18 +246,22 @@ async def _pages_with_content(
             yield page, plan, complete
 
 
-async def _record_page(context: PeerContext, end: DiffEnd, cursor: str | None) -> None:
+async def _record_page(context: PeerContext, page: DiffPage, cursor: str | None) -> None:
     """Record the cursor of a fully applied page, and merge the peer's knowledge vector."""
+    end, connection = page.end, context.connection
     if end.cursor != cursor:
         await blocking.run(partial(save_cursor, has_more=end.more), context, end.cursor)
-    if end.knowledge is not None and not (context.connection.has_local_filter or end.more):
+    if end.knowledge is not None and not (connection.has_local_filter or end.more):
         # Everything the peer had when it sent the vector is in this node's trees by now.
         await blocking.run(context.repository.add_knowledge, dict(end.knowledge))
         context.state.known_at = end.cursor
         context.state.known = state_digest(end.root_hash, end.knowledge)
     if end.offered is not None and not end.more:
-        peer_id = context.connection.peer_id
-        await blocking.run(record_offer, context.repository, peer_id, end.offered)
+        ours = connection.sync_paths, connection.effective_excludes
+        theirs = page.header.sync_paths, page.header.excludes
+        await blocking.run(
+            record_offer, context.repository, connection.peer_id, end.offered, ours, theirs
+        )
 
 
 async def fetch_diff_page(context: PeerContext, cursor: str | None) -> DiffPage:

@@ -22,15 +22,12 @@ from aeorsync.core.replication.knowledge import (
     merge_knowledge,
 )
 from aeorsync.core.versions import Content, Entry
-from aeorsync.node.storage.maintenance.offered import read_offered_by_all
+from aeorsync.node.storage.maintenance.offered import read_offers
 from aeorsync.node.storage.records.members import Members
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.store.base import MAINTENANCE_NOTES
 from aeorsync.node.storage.store.local_records import LocalRecord, LocalRecordMap, msgpack_encoding
-from aeorsync.node.storage.tree.snapshot_records import (
-    history_owner_key,
-    read_snapshots_and_forks,
-)
+from aeorsync.node.storage.tree.snapshot_records import read_snapshots_and_forks
 
 _ACKNOWLEDGED: Final = LocalRecord(
     MAINTENANCE_NOTES, "acknowledged", msgpack_encoding(dict[int, dict[int, int]])
@@ -56,7 +53,7 @@ class AwaitedHistory:
         ours, node_ids = repository.known_versions(), members.current_ids()
         if {*node_ids} <= {repository.head.node}:
             return {}
-        offered = read_offered_by_all(repository, ours)
+        offers = read_offers(repository)
         with repository.view() as view:
             records = read_snapshots_and_forks(view, repository.read)
             has_trees = all(repository.has_trees(record.trees) for record in records)
@@ -65,8 +62,11 @@ class AwaitedHistory:
         pairs = zip(node_ids, acknowledged_knowledge(acks, node_ids, ours), strict=True)
         known = {node: merge_knowledge(before.get(node, {}), vector) for node, vector in pairs}
         for node in known.keys() & acks.keys():
-            if is_subset(theirs := dict(acks[node].offered), offered):
-                known[node] = merge_knowledge(known[node], theirs)
+            # A member's copies and snapshots must have arrived, unless it stores all content. Only
+            # its own offer shows that, because a relay's filter may hide them.
+            received = merge_knowledge(ours, offers[node].versions if node in offers else {})
+            if node not in self._placement.nodes or is_subset(dict(acks[node].vector), received):
+                known[node] = merge_knowledge(known[node], dict(acks[node].offered))
         return known
 
     def remember(self) -> None:
@@ -78,7 +78,10 @@ class AwaitedHistory:
         """Whether the content of a tombstone must stay; see `Placement.may_be_partial`."""
         if not (self._known and self._placement.may_be_partial(key, written_ms)):
             return False
-        unaware = {
-            node for node, known in self._known.items() if not knows_all_versions(known, tombstone)
-        }
-        return bool(unaware and unaware - self._placement.filtered_from(history_owner_key(key)))
+        return bool(self.list_unaware_members(tombstone))
+
+    def list_unaware_members(self, change: Entry) -> list[int]:
+        """Return the members that have not acknowledged a change."""
+        return [
+            node for node, known in self._known.items() if not knows_all_versions(known, change)
+        ]

@@ -1,78 +1,75 @@
-"""Stores which versions this node was offered, if a folder limits its copies.
+"""Stores which versions each peer has offered, if a folder limits its copies.
 
-A cycle with a filter passes on no knowledge (`core.replication.knowledge`). It does show that the
-node was *offered* the versions that the peer was offered: it has received them, unless a filter
-hides them. That cannot rule out a resurrection, but is enough to release old content
-(`storage.maintenance.awaited_history`).
+A cycle with a filter passes on no knowledge (`core.replication.knowledge`). A node therefore also
+*offers* a vector that is knowledge for the folders with limited copies: it has every change to
+them that the vector covers. That suffices to free content (`storage.maintenance.awaited_history`),
+not to drop tombstones.
+
+After a complete cycle, the receiver has each offered version unless a filter hid it. It passes the
+offer on only if no filter could hide any part of those folders.
 """
 
-from collections.abc import Collection
 from functools import reduce
 from typing import Final
 
-from aeorsync.core.replication.knowledge import (
-    Knowledge,
-    common_knowledge,
-    is_subset,
-    merge_knowledge,
-    to_vector,
-)
+import msgspec
+
+from aeorsync.core.replication.knowledge import Knowledge, merge_knowledge, to_vector
+from aeorsync.core.start_times import start_time_from_excludes
 from aeorsync.core.versions import Vector
+from aeorsync.core.write_permissions import Filters, passes_whole_folder
+from aeorsync.node.storage.records.placement import EVERYWHERE
 from aeorsync.node.storage.repository import Repository
-from aeorsync.node.storage.store.base import MAINTENANCE_NOTES
-from aeorsync.node.storage.store.local_records import (
-    LocalRecord,
-    LocalRecordMap,
-    msgpack_encoding,
-)
-
-_OFFERS: Final = LocalRecordMap("offered", msgpack_encoding(dict[int, int]))
-"""The versions that each peer has offered, by its node id."""
-_OFFERED_BY_ALL: Final = LocalRecord(
-    MAINTENANCE_NOTES, "offered", msgpack_encoding(dict[int, int])
-)
+from aeorsync.node.storage.store.local_records import LocalRecordMap, msgpack_encoding
 
 
-def record_offer(repository: Repository, node_id: int, offered: Vector) -> None:
+class PeerOffer(msgspec.Struct, frozen=True):
+    """The versions that one peer has offered, and the filters that applied to them."""
+
+    versions: dict[int, int]
+    filters: tuple[Filters, ...]
+
+    def covers_folder(self, folder: str) -> bool:
+        """Whether the filters certainly hid nothing in a folder."""
+        return all(
+            passes_whole_folder((paths, excludes), folder)
+            and start_time_from_excludes(excludes or ()) is None
+            for paths, excludes in self.filters
+        )
+
+
+_OFFERS: Final = LocalRecordMap("offers", msgpack_encoding(PeerOffer))
+"""The last offer of each peer, by its node id."""
+
+
+def record_offer(repository: Repository, node_id: int, offered: Vector, *filters: Filters) -> None:
     """Record a peer's `offered_vector` after a complete cycle; durable on return."""
-    record, theirs = _OFFERS.at(str(node_id)), dict(offered)
-    before = record.read(repository) or {}
-    if not is_subset(theirs, before):
-        record.write(repository, merge_knowledge(before, theirs))
+    record, offer = _OFFERS.at(str(node_id)), PeerOffer(dict(offered), filters)
+    if offer != record.read(repository):
+        record.write(repository, offer)
+
+
+def read_offers(repository: Repository) -> dict[int, PeerOffer]:
+    """Return the last offer of each peer, by its node id. Blocking."""
+    return {int(name): offer for name, offer in _OFFERS.all(repository).items()}
+
+
+def read_limited_knowledge(repository: Repository) -> Knowledge:
+    """Return this node's knowledge for the folders with limited copies. Blocking.
+
+    Call it before opening a view, so that the view contains all that it covers.
+    """
+    folders = [one for one, rule in repository.placement.rules().items() if rule != EVERYWHERE]
+    complete = (
+        offer.versions
+        for offer in read_offers(repository).values()
+        if all(map(offer.covers_folder, folders))
+    )
+    return reduce(merge_knowledge, complete, repository.known_versions())
 
 
 def offered_vector(repository: Repository) -> Vector | None:
-    """Return the versions that any peer has offered, or None if no limit needs them. Blocking.
-
-    Call it before opening the view from which the peer is served.
-    """
+    """Return `read_limited_knowledge` for a peer, or None if no limit needs it. Blocking."""
     if not repository.placement.was_ever_limited:
         return None
-    offers = _OFFERS.all(repository).values()
-    return to_vector(reduce(merge_knowledge, offers, repository.known_versions()))
-
-
-def list_offering_nodes(repository: Repository) -> set[int]:
-    """Return the peers that have made an offer. Blocking."""
-    return {int(name) for name in _OFFERS.all(repository)}
-
-
-def update_offered_by_all(repository: Repository, sources: Collection[int]) -> None:
-    """Record the versions that each of the peers in ``sources`` has offered. Blocking.
-
-    One peer's offer is not enough, because its filter may hide a path that another peer passes.
-    Without ``sources``, the node relies on those that push to it.
-    """
-    offers = _OFFERS.all(repository)
-    if sources:
-        offered = reduce(common_knowledge, (offers.get(str(node), {}) for node in sources))
-    else:
-        offered = reduce(merge_knowledge, offers.values(), {})
-    before = _OFFERED_BY_ALL.read(repository) or {}
-    if not is_subset(offered, merge_knowledge(before, repository.known_versions())):
-        _OFFERED_BY_ALL.write(repository, merge_knowledge(before, offered))
-
-
-def read_offered_by_all(repository: Repository, known: Knowledge) -> Knowledge:
-    """Return the versions that this node knows, or that all its sources have offered. Blocking."""
-    return merge_knowledge(_OFFERED_BY_ALL.read(repository) or {}, known)
+    return to_vector(read_limited_knowledge(repository))

@@ -18,7 +18,7 @@ Nodes also disagree about who has failed. A quorum therefore counts a failed hol
 removed, and never the node that replaces it.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
 from typing import Final, NamedTuple
 
@@ -92,8 +92,6 @@ class Placement:
         # Nodes that have been offline for so long that other nodes now store their copies.
         self.failed = _NO_NODES
         self.space = NodeSpace()
-        # Returns the nodes that this node's peer filters keep from the path with a tree key.
-        self.filtered_from: Callable[[bytes], AbstractSet[int]] = lambda _: _NO_NODES
         self._was_limited = bool(_WAS_LIMITED.read(repository))
         self._missing_token = _MISSING_CONTENT.read(repository)
         self.has_lost_packs = (
@@ -170,7 +168,7 @@ class Placement:
         return self.missing_content_token is not None or is_lifted
 
     @property
-    def _is_catching_up(self) -> bool:
+    def is_catching_up(self) -> bool:
         """Whether content that a limit has kept from this node may still be on its way."""
         if self.has_lost_packs or not self.was_ever_limited:
             return False
@@ -178,7 +176,7 @@ class Placement:
 
     @property
     def may_lack_chunks(self) -> bool:
-        return self.is_limited or self._is_catching_up
+        return self.is_limited or self.is_catching_up
 
     def may_lack_content(self, key: bytes) -> bool:
         """Whether the content at a tree key can be missing here without having been lost.
@@ -187,7 +185,7 @@ class Placement:
         """
         if self.is_limited_at(key):
             return True
-        return self._is_catching_up and not is_system_key(history_owner_key(key))
+        return self.is_catching_up and not is_system_key(history_owner_key(key))
 
     @property
     def missing_content_token(self) -> bytes | None:
