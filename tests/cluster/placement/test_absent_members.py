@@ -165,7 +165,7 @@ async def test_a_member_with_a_filter_lets_the_history_expire(
 async def test_content_stays_while_a_filter_hides_its_other_name(it: Story, name: str) -> None:
     assert await it.drops()
     there, holder = it.writer.repository, it.keepers[0].repository
-    filter_out(it, it.writer, "/d/own/**")
+    filter_out(it, it.writer, "/d/own/**" if name == "copy" else "/other/**")
     if name == "copy":
         there.commit(lambda draft: copy(draft, it.path, parse("/d/own/kept"))).result(0)
     else:
