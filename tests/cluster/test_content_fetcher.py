@@ -132,7 +132,7 @@ async def test_unavailable_chunk_is_retried_with_backoff_and_then_forgotten(
         async with in_background(make_fetcher(ours, peer).run()):
             await until(lambda: peer.count("/sync/chunks") >= 5)
         assert now() - began > 0.14  # at least 10, 20, 40 and 80 ms
-        clock.now += 8 * 24 * 3_600_000
+        clock.now += 31 * 24 * 3_600_000
         assert (ours.lost_chunks.list_to_fetch(10), LOST_CHUNKS.all(ours)) == ([], {})
 
 
