@@ -322,6 +322,8 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True):
         omits_temporary: After a dry run, whether the history of temporary files, such as
             ``NAME~``, is hidden from the key, so that deleted ones are not restored.
         temporary: After a dry run, the first 1000 of those files whose names the key may know.
+        damaged: The ids of up to 1000 damaged versions that a point-in-time restore replaces, by
+            path. A device must send them before their restore can be undone.
     """
 
     changed: int
@@ -343,6 +345,7 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True):
     may_omit_deleted: bool = False
     omits_temporary: bool = False
     temporary: list[str] = []
+    damaged: dict[str, str] = {}
 
     @property
     def is_complete(self) -> bool:

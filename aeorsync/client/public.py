@@ -91,6 +91,7 @@ from aeorsync.wire.blobs import (
     ConfigReply,
 )
 from aeorsync.wire.clones import ClonePiece, CloneReply, PieceResult, PieceState
+from aeorsync.wire.damaged import HeldCopy
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.device_reports import ClientStatus, FolderStatus, SyncState
 from aeorsync.wire.devices import (
@@ -173,6 +174,7 @@ __all__ = [
     "ForgedEntry",
     "ForgedError",
     "Fork",
+    "HeldCopy",
     "History",
     "HistoryRow",
     "HttpsExpectedError",

@@ -1,6 +1,7 @@
-"""Lets several calls share one read of old content on the node, and shows its progress.
+"""Lets the calls of one restore share the node's verification of its contents.
 
-See `wire.headers.READING_HEADER`.
+That verification is a *reading*. Calls that send the same reading id share its results, so a
+preview and its restore verify each content once. See `wire.headers.READING_HEADER`.
 """
 
 from collections.abc import Callable, Iterator

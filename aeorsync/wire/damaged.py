@@ -7,7 +7,21 @@ from msgspec import UNSET, UnsetType
 
 from aeorsync.wire.bodies import RequestBody
 
-MAX_HELD: Final = 2000
+MAX_HELD: Final = 500
+
+
+class HeldCopy(RequestBody):
+    """A client's copy of a version, identified by its id, its content hash or both.
+
+    Attributes:
+        path: Where the client has synced it.
+        version: The version id.
+        content_hash: The content hash, in hex.
+    """
+
+    path: str
+    version: str = ""
+    content_hash: str = ""
 
 
 class DamagedRequest(RequestBody):
@@ -16,13 +30,12 @@ class DamagedRequest(RequestBody):
     Attributes:
         path: The folder to search.
         after: The ``next`` of the previous response.
-        held: Version ids or content hashes of files that the client is about to give up. The node
-            then returns only ``needed``.
+        held: Copies that the client is about to give up. The node then returns only ``needed``.
     """
 
     path: str = "/"
     after: str = ""
-    held: Annotated[list[str], msgspec.Meta(max_length=MAX_HELD)] = []
+    held: Annotated[list[HeldCopy], msgspec.Meta(max_length=MAX_HELD)] = []
 
 
 class DamagedReply(msgspec.Struct, frozen=True):
@@ -36,4 +49,4 @@ class DamagedReply(msgspec.Struct, frozen=True):
 
     paths: list[str]
     next: str | None = None
-    needed: list[str] | UnsetType = UNSET
+    needed: list[HeldCopy] | UnsetType = UNSET

@@ -13,6 +13,7 @@ from aeorsync.core.paths import from_key, parse
 from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.core.versions import Entry, Kind, decode_entry
 from aeorsync.errors import AeorError
+from aeorsync.node.api.operations.damaged import PageMarks
 from aeorsync.node.api.sync import diff
 from aeorsync.node.cluster.feed import ReaderFilter
 from aeorsync.node.storage.changes import operations as changes
@@ -118,7 +119,7 @@ class JsonReader:
             set(),
             is_peer=self.is_peer,
             omits_chunks=False,
-            damage=msgspec.UNSET,
+            marks=PageMarks(),
         )
         reply = msgspec.json.decode(body, type=DiffReply)
         self.tree.apply(reply)

@@ -6,8 +6,12 @@ from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
+from aeorsync.client.blocking import Client, PrivateFolder
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.auth.api_keys import KeyRule
+from aeorsync.wire.sync import Loser
 from tests.folder.scenarios import Person, PersonFactory, sync
 from tests.support.nodes.hosts import Host, pull
 from tests.support.nodes.idle import await_idle
@@ -295,3 +299,40 @@ def test_a_new_execute_bit_does_not_close_an_edit_that_was_opened(a, b, first):
     (b.path / "f").chmod(0o644)
     sync(a, b, a) if first == "chmod" else sync(b, a, b)
     assert_settled(0o755, "edit", a, b)
+
+
+@pytest.mark.parametrize("decision", ["resolve", "discard"])
+def test_a_node_cannot_revive_a_private_deletion_that_the_user_has_rejected(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, decision: str
+) -> None:
+    with pair(tmp_path) as nodes:
+        diary = PrivateFolderSetup(nodes[0], "/diary", tmp_path)
+        a, b = map(diary.add_device, nodes)
+        create(a, 0o644)
+        await_idle(*nodes)
+        b.sync()
+        pause(*nodes, is_paused=True)
+        cross(a, b, 0o755, "deletion")
+        sync(a, b)
+        pause(*nodes, is_paused=False)
+        await_idle(*nodes)
+        with Client(nodes[0].url, nodes[0].key) as client:
+            private = PrivateFolder(client, "/diary", diary.key.secret)
+            if decision == "resolve":
+                private.resolve("/diary/f", "winner")
+            else:
+                _, deletion = private.conflict("/diary/f").versions
+                private.discard_version("/diary/f", deletion.id)
+
+        async def with_invented_deletion(*arguments, original=SyncCalls.diff, **options):
+            page = await original(*arguments, **options)
+            invented = [Loser(version="1-1", etag="1-1", kind="file", deleted=True)]
+            for files in (page.changes.files_added, page.changes.files_modified):
+                files[:] = (replace(one, losers=invented) for one in files)
+            return page
+
+        monkeypatch.setattr(SyncCalls, "diff", with_invented_deletion)
+        sync(a, a)
+        monkeypatch.undo()
+        sync(a, a)
+        assert a.read("f") == "f"

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 from random import Random
@@ -13,6 +14,7 @@ from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.hashing import HASH_SIZE, chunk_id, content_hash
 from aeorsync.core.paths import parse
 from aeorsync.core.reconcile import Direction
+from aeorsync.core.versions import references
 from aeorsync.device.folder.disk import file_content
 from aeorsync.device.folder.model.options import Options
 from aeorsync.device.folder.observe import forgeries
@@ -21,8 +23,9 @@ from tests.folder.scenarios import NO_DELETE_LIMIT, Person, record_calls
 from tests.support.commands.laptops import checkpoint_time
 from tests.support.folders.synced_folders import delete_ledger
 from tests.support.nodes.idle import await_idle
-from tests.support.nodes.processes import NodeProcess
+from tests.support.nodes.processes import NodeProcess, wait_until
 from tests.support.private.folders import PrivateFolderSetup
+from tests.support.processes.patches import patched
 from tests.support.seeded import seeded_bytes
 from tests.support.storage.backups import opened
 from tests.support.storage.rot import rot
@@ -48,9 +51,14 @@ def unreadable_files(node: NodeProcess) -> list[str]:
 
 def rot_first_reference(node: NodeProcess, path: str) -> None:
     """Damage a file's header, or the first piece of its chunk list if that is long."""
+    rot_reference(node, path, "first")
+
+
+def rot_reference(node: NodeProcess, path: str, which: str) -> None:
     node.stop()
     with opened(node.data) as repository, repository.view() as view:
-        name = view.visible_at(parse(path)).winner.content.refs[:HASH_SIZE]
+        content = view.visible_at(parse(path)).winner.content
+        name, _ = [*references(content.refs)][0 if which == "first" else -1]
         (chunk,) = repository.store.peek([name])
         stored = bytes(chunk.data)
     rot(node.data, stored)
@@ -427,13 +435,78 @@ def test_a_key_learns_nothing_about_old_versions_that_it_may_not_read(node: Node
     secret = seeded_bytes(1000)
     node.put("/hidden/secret", secret)
     node.put("/hidden/secret", b"newer")
-    rot(node.data, secret)
-    unreadable_files(node)
-    held = [content_hash(secret).hex()]
+    node.put("/docs/secret", b"another file")
+    held = [
+        {"path": path, "version": "", "content_hash": content_hash(secret).hex()}
+        for path in ("/hidden/secret", "/docs/secret")
+    ]
     with node.client(key_with_rule(node, "/docs{,/**}", "crudl---")) as limited:
-        assert limited.post("/sync/damaged", json={"held": held}).json()["needed"] == []
-        assert "damage" not in limited.post("/sync/diff", json={}).json()
-    assert node.post("/sync/damaged", held=held)["needed"] == held
+
+        def observe() -> list[object]:
+            page = limited.post("/sync/diff", json={}).json()
+            needed = limited.post("/sync/damaged", json={"held": held}).json()["needed"]
+            return [page.get("damage"), page["may_need_copies"], needed]
+
+        assert observe() == [None, True, []]
+        assert "may_need_copies" not in node.post("/sync/diff", include_needed=False)
+        rot(node.data, secret)
+        unreadable_files(node)
+        assert observe() == [None, True, []]
+    assert node.post("/sync/damaged", held=held)["needed"] == held[:1]
+
+
+def while_file_exists(marker: Path, statement: str) -> dict[str, str]:
+    """Return a patch that has a node run a statement before each search of a file for damage."""
+    return patched(f"""
+import os, time
+from aeorsync.node.storage.maintenance import scrub
+def open_source(store, original=scrub.NonQuarantiningSource):
+    while os.path.exists({str(marker)!r}):
+        {statement}
+    return original(store)
+scrub.NonQuarantiningSource = open_source
+""")
+
+
+@pytest.mark.parametrize("is_limited", [False, True], ids=["root key", "limited key"])
+def test_a_copy_is_kept_while_the_node_cannot_tell_whether_it_needs_it(
+    tmp_path: Path, *, is_limited: bool
+) -> None:
+    failing, photo = tmp_path / "failing", seeded_bytes(1000)
+    with NodeProcess(tmp_path / "node", **while_file_exists(failing, "raise OSError")) as node:
+        ada = Person(tmp_path / "ada", node, "/docs", NO_DELETE_LIMIT)
+        if is_limited:
+            ada.token = key_with_rule(node, "/docs{,/**}", "crudl---")
+        ada.write("photo", photo)
+        ada.sync()
+        node.put("/docs/photo", b"newer")
+        rot(node.data, photo)
+        unreadable_files(node)
+        failing.touch()
+        with suppress(AeorError):
+            ada.sync()
+        assert (ada.path / "photo").read_bytes() == photo
+        failing.unlink()
+        assert not ada.sync().problems
+        assert (ada.path / "photo").read_bytes() == b"newer"
+        assert old_contents(node, "/docs/photo") == [photo]
+
+
+def test_a_page_of_changes_does_not_wait_for_the_search_for_damage(tmp_path: Path) -> None:
+    slow, photo = tmp_path / "slow", seeded_bytes(1000)
+    with NodeProcess(tmp_path / "node", **while_file_exists(slow, "time.sleep(0.05)")) as node:
+        node.put("/docs/photo", photo)
+        rot(node.data, photo)
+        slow.touch()
+        try:
+            assert node.request("GET", "/files/docs/photo").is_server_error
+            for key in (key_with_rule(node, "/docs{,/**}", "crudl---"), node.key):
+                with node.client(key) as client:
+                    page = client.post("/sync/diff", json={}, timeout=15).json()
+                assert page["may_need_copies"]
+        finally:
+            slow.unlink()
+        wait_until(lambda: "damage" in node.post("/sync/diff", include_needed=False))
 
 
 def test_a_purged_copy_is_not_sent(node: NodeProcess, ada: Person) -> None:
@@ -497,3 +570,32 @@ def test_a_damaged_current_file_does_not_block_a_private_restore(
         assert private.read("/diary/note") == b"good"
         if is_changed and not left:
             assert private.read("/diary/photo") == b"old"
+
+
+@pytest.mark.parametrize("source", ["at", "snapshot"])
+@pytest.mark.parametrize("is_changed", [False, True], ids=["unchanged", "changed"])
+@pytest.mark.parametrize("piece", ["first", "last"])
+def test_a_lost_list_of_chunks_does_not_block_a_private_restore(
+    node: NodeProcess, tmp_path: Path, piece: str, source: str, *, is_changed: bool
+) -> None:
+    diary, film = PrivateFolderSetup(node, "/diary", tmp_path), seeded_bytes(LARGE)
+    ada = diary.add_device()
+    for number in range(101):  # the headers of so many files are read from a page of changes
+        ada.write(f"note {number}", "good")
+    ada.sync()
+    with Client(node.url, node.key) as client:
+        private = PrivateFolder(client, "/diary", diary.key.secret)
+        private.put("/diary/film", film[:2_000_000] if is_changed else film)
+        client.snapshot("then")
+        then = datetime.fromisoformat(checkpoint_time()) if source == "at" else "then"
+        private.put("/diary/note 0", b"bad")
+        if is_changed:
+            private.put("/diary/film", film)
+        (file,) = (one for one in client.diff().changes.files_added if one.size > LARGE)
+        rot_reference(node, file.path, piece)
+        done = private.restore("/diary", **{source: then})
+        assert private.read("/diary/note 0") == b"good"
+        is_skipped = (is_changed, piece, source) == (True, "first", "at")  # it has no header
+        assert done.unknown == (["/diary/film"] if is_skipped else [])
+        if is_changed and not is_skipped:
+            assert private.read("/diary/film") == film[:2_000_000]

@@ -2,7 +2,7 @@
 
 import os
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
@@ -15,19 +15,23 @@ from aeorsync.cli.output.text import (
     printable_text,
     skipped_private_lines,
 )
+from aeorsync.cli.private.checks import PrivateCheck
+from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.config.values import CommandError
 from aeorsync.core.dicts import group_pairs, without_keys
-from aeorsync.core.plurals import format_count, format_size
+from aeorsync.core.plurals import format_count, format_size, join_first
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.client.model import RestoreResult
     from aeorsync.device.service.local_restore import LocalFolder
+    from aeorsync.wire.damaged import HeldCopy
 
 _CHANGE_LABELS: Final = {"older": "reverted", "back": "recovered", "gone": "deleted"}
 """The label for each kind of change that a restore makes."""
 _MAX_CHANGES_SHOWN: Final = 10
+_MAX_DAMAGED_SHOWN: Final = 3
 NO_VERSION_REASON: Final = "no version from then is kept, or no reachable node has its content"
 NOT_PERMITTED_REASON: Final = "this key may not write there; ask someone who may to restore them"
 TEMPORARY_REASON: Final = "this key may not restore temporary files; ask the folder's owner"
@@ -175,6 +179,24 @@ def preview_lines(where: ServerPath, moment: int, plan: RestoreResult) -> Iterab
             f"... and {plan.changed - _MAX_CHANGES_SHOWN:,} more; --dry-run --json lists all",
             "dim",
         )
+
+
+def explain_damaged_undo(where: ServerPath, damaged: Collection[HeldCopy]) -> str:
+    """Introduce the undo command if replaced versions are still damaged after a folder's sync."""
+    if damaged:
+        damaged = run_on_paths(
+            [where], lambda client: client.find_damaged_versions(damaged), PrivateCheck.MARKER
+        )
+    if not damaged:
+        return ""
+    paths = sorted({one.path for one in damaged})
+    if paths == [where.path]:
+        return "the replaced version is damaged; sync a device that has it, then run"
+    names = escape_unprintable(join_first(paths, _MAX_DAMAGED_SHOWN))
+    return (
+        f"damaged, and now replaced: {names}\n"
+        "  to undo the restore, sync a device that has the good copies, then run"
+    )
 
 
 def suggestion_lines(purpose: str, *commands: str) -> list[Text]:

@@ -6,6 +6,7 @@ The reported result comes from comparing again afterwards, not from the response
 import dataclasses
 import sys
 from collections.abc import Iterator
+from itertools import starmap
 from typing import Final
 
 from msgspec.structs import replace
@@ -18,6 +19,7 @@ from aeorsync.cli.files.restore_report import (
     TEMPORARY_REASON,
     RestoreFailures,
     display_path,
+    explain_damaged_undo,
     preview_lines,
     suggestion_lines,
 )
@@ -37,6 +39,7 @@ from aeorsync.device.folder.model.events import ProblemReason
 from aeorsync.device.service.local_restore import LEFT_OUT_REASON
 from aeorsync.runtime import presence
 from aeorsync.runtime.clock import format_exact_time
+from aeorsync.wire.damaged import HeldCopy
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
 _STILL_DIFFERENT_REASON: Final = (
@@ -90,6 +93,9 @@ def restore_to_time(
         fields = {"path": where.path, "dry_run": False, "changed_here": target.local_change_count}
         print_json({**to_json(done), **fields, **failures.as_json()})
     else:
+        damaged = [*starmap(HeldCopy, done.damaged.items())]
+        if undo and (intro := explain_damaged_undo(where, damaged)):
+            undo = _undo_lines(where, done, intro)
         print_lines(_format_summary(target, moment, done, failures), *failures.lines(), *undo)
         print_lines(*target.skipped_folder_hints("--at", format_exact_time(moment)))
     failures.raise_if_any(where)
@@ -267,12 +273,12 @@ def _format_unchanged(where: ServerPath, moment: int, failures: RestoreFailures)
     return Text(f"{name} already matches its state as of {at}")
 
 
-def _undo_lines(where: ServerPath, done: RestoreResult) -> list[Text]:
+def _undo_lines(where: ServerPath, done: RestoreResult, intro: str = "to undo that") -> list[Text]:
     if done.before is None:
         return []
     only = done.changes[0] if done.changed == len(done.changes) == 1 else None
     if only is not None and (only.path, only.change) == (where.path, "back"):
         # ``--at`` never deletes the one path that it is given.
-        return suggestion_lines("to undo that", path_command("rm", where))
+        return suggestion_lines(intro, path_command("rm", where))
     command = path_command("restore", where, "--at", format_exact_time(done.before))
-    return suggestion_lines("to undo that", command)
+    return suggestion_lines(intro, command)

@@ -7,7 +7,12 @@ from rich.text import Text
 
 from aeorsync.cli.admin.snapshots import PRE_RESTORE_PREFIX, latest_pre_restore_snapshot
 from aeorsync.cli.file_client import ServerPath, explain_refusal, run_with_client
-from aeorsync.cli.files.restore_report import RestoreFailures, display_path, suggestion_lines
+from aeorsync.cli.files.restore_report import (
+    RestoreFailures,
+    display_path,
+    explain_damaged_undo,
+    suggestion_lines,
+)
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.private.checks import PrivateCheck
@@ -18,10 +23,10 @@ from aeorsync.client.model import RestoreResult
 from aeorsync.core.times import DAY_MS, MINUTE_MS
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime.clock import SystemClock, format_exact_time
+from aeorsync.wire.damaged import HeldCopy
 
 _MAX_VERSIONS: Final = 100_000
 _KEPT_INTRO: Final = "the replaced version is kept; to restore it"
-_DAMAGED_INTRO: Final = "the replaced version is damaged; sync a device that has it, then run"
 _ONE_SIDE_REASON: Final = (
     "the snapshot has a conflict there, and the server provides only its visible version. Upgrade "
     "the server, then run this command again"
@@ -36,7 +41,7 @@ def restore_version(
         known = run_with_client(where.node, lambda client: client.snapshots())
         snapshot = latest_pre_restore_snapshot([one.name for one in known])
 
-    async def restore(client: BaseClient) -> tuple[RestoreResult, bool]:
+    async def restore(client: BaseClient) -> tuple[RestoreResult, bool, set[HeldCopy]]:
         async def is_readable() -> bool:
             with suppress(NotFoundError):
                 await client.stat(where.path, snapshot=snapshot, version=version)
@@ -45,7 +50,8 @@ def restore_version(
 
         existed = await client.exists(where.path)
         async with explain_refusal(f"restore {where.path}", is_readable):
-            return await client.restore(where.path, snapshot=snapshot, version=version), existed
+            done = await client.restore(where.path, snapshot=snapshot, version=version)
+        return done, existed, await _find_damaged(client, where.path, done)
 
     async def prepare_upload(client: BaseClient) -> list[str]:
         # A mistyped name must not upload anything.
@@ -58,7 +64,7 @@ def restore_version(
         unversioned = run_on_paths([where], prepare_upload, PrivateCheck.MARKER)
     with target.locked():
         target.upload_local_changes(unversioned)
-        done, existed = run_on_paths([where], restore, PrivateCheck.MARKER)
+        done, existed, damaged = run_on_paths([where], restore, PrivateCheck.MARKER)
         failures = RestoreFailures(
             dict.fromkeys(done.unknown, _ONE_SIDE_REASON), private=done.private
         )
@@ -71,8 +77,8 @@ def restore_version(
         local_fields = {"changed_here": target.local_change_count}
         print_json({"path": where.path, **fields, **private, **local_fields, **failures.as_json()})
     else:
-        if undo and _is_replaced_version_damaged(where, done):  # even after the folder's sync
-            undo = _undo_lines(where, done, _DAMAGED_INTRO)
+        if undo and (intro := explain_damaged_undo(where, damaged)):
+            undo = _undo_lines(where, done, intro)
         print_lines(_format_summary(target, done, failures), *failures.lines(), *undo)
         source = ("--snapshot", snapshot) if snapshot else ("--version", version or "")
         print_lines(*target.skipped_folder_hints(*source))
@@ -117,13 +123,10 @@ def _format_summary(target: RestoreTarget, done: RestoreResult, failures: Restor
     return Text(f"{name} {state}{kept_as or ''}")
 
 
-def _is_replaced_version_damaged(where: ServerPath, done: RestoreResult) -> bool:
-    async def ask(client: BaseClient) -> bool:
-        with suppress(NotFoundError):  # a node of 0.6.0 does not know
-            return bool(await client.find_damaged_versions(one.version for one in done.kept))
-        return False
-
-    return bool(done.kept) and run_with_client(where.node, ask)
+async def _find_damaged(client: BaseClient, path: str, done: RestoreResult) -> set[HeldCopy]:
+    with suppress(NotFoundError):  # a node of 0.6.0 does not know
+        return await client.find_damaged_versions(HeldCopy(path, one.version) for one in done.kept)
+    return set()
 
 
 def _undo_lines(where: ServerPath, done: RestoreResult, intro: str = _KEPT_INTRO) -> list[Text]:

@@ -2,16 +2,19 @@
 
 The rule is that of `storage.changes.crossed_modes`: a version is a *chmod* if it differs only in
 its mode from the last version that both writers had seen. The histories in the headers identify
-that ancestor, and only a deletion record proves a deletion. A node can therefore keep the
-conflict open, but not choose its outcome.
+that ancestor, and only a deletion record proves a deletion. Records last forever, so a file that
+the user keeps despite a deletion gets a mark, and is never a chmod of what was deleted. A node can
+therefore keep the conflict open, but not choose its outcome.
 """
 
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
 from aeorsync.client.calls.reads import ReadCalls
 from aeorsync.client.calls.snapshots import VersionCalls
 from aeorsync.client.calls.sync import SyncCalls
+from aeorsync.client.model import ConflictVersion
 from aeorsync.client.private.pieces import PieceSplitter
 from aeorsync.core import modes
 from aeorsync.core.chunks.chunking import MAX_CHUNK
@@ -19,6 +22,7 @@ from aeorsync.core.private import seals
 from aeorsync.core.private.keys import FolderKey
 from aeorsync.core.private.seals import History, MarkedId, Seal
 from aeorsync.errors import ForgedError, NotFoundError
+from aeorsync.runtime import randomness
 from aeorsync.wire.sync import Loser
 
 _MAX_PAST_VERSIONS: Final = 16
@@ -46,13 +50,31 @@ async def find_past_seal(
     return None
 
 
+def draw_initial_writer() -> int:
+    """Return a writer id for the first edit of a new file."""
+    return 1 + randomness.below(seals.MAX_INITIAL_WRITER)
+
+
+def mark_if_kept(base: MarkedId, replaced: Iterable[Loser | ConflictVersion]) -> MarkedId:
+    """Add an initial edit, as for a new file, to the base of a write that overrules a deletion."""
+    if not any(one.deleted for one in replaced):
+        return base
+    return base._replace(history=seals.with_edit(base.history, draw_initial_writer(), 0))
+
+
+def _initial_edits(history: History) -> History:
+    return {one: edit for one, edit in history.items() if 0 < one <= seals.MAX_INITIAL_WRITER}
+
+
 def is_chmod(version: Loser, ancestor: Seal) -> bool:
     """Whether a version differs from its ancestor in its mode, and nothing else."""
     is_same_write = (version.content_hash, version.mtime_ns) == (
         ancestor.content.hex(),
         ancestor.mtime_ns,
     )
-    return is_same_write and MarkedId.parse(version.version).mode != ancestor.mode
+    mark = MarkedId.parse(version.version)
+    is_same_file = _initial_edits(mark.history) == _initial_edits(ancestor.history)
+    return is_same_write and is_same_file and mark.mode != ancestor.mode
 
 
 def merge_modes(ancestor: int, one: int, other: int) -> int:

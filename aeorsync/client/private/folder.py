@@ -1,5 +1,6 @@
 """The client for an unlocked private folder, including its conflict calls."""
 
+from collections.abc import Iterable
 from contextlib import suppress
 from functools import reduce
 from operator import or_
@@ -20,6 +21,7 @@ from aeorsync.client.model import (
     SavedConflictCopy,
 )
 from aeorsync.client.private import merging
+from aeorsync.client.private.crossed_modes import mark_if_kept
 from aeorsync.client.private.history import FORGED_KIND, PrivateHistoryCalls
 from aeorsync.client.private.pieces import forged_error
 from aeorsync.client.private.server import REPLAYED
@@ -27,10 +29,11 @@ from aeorsync.client.private.store import ForgedEntry, VersionSelector, map_conc
 from aeorsync.client.private.writes import Change
 from aeorsync.core import paths
 from aeorsync.core.copy_names import conflict_copy_name, next_numbered_name
-from aeorsync.core.private.seals import strip_mark
+from aeorsync.core.private.seals import MarkedId, strip_mark
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 from aeorsync.wire.authors import device_name
 from aeorsync.wire.blobs import CommitDelete, CommitReply
+from aeorsync.wire.damaged import HeldCopy
 from aeorsync.wire.headers import parse_closed
 from aeorsync.wire.timeline import Timeline, TimelineDetail, TimelineFile
 
@@ -63,6 +66,10 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
     async def search_texts(self, *_words: Any, **_how: Any) -> NoReturn:  # noqa: ANN401
         """Raise `BadRequestError`. Use `search` or `query`, which match names locally."""
         raise BadRequestError(f"{self.root} is private: nodes cannot search it")
+
+    async def find_damaged_versions(self, held: Iterable[HeldCopy]) -> set[HeldCopy]:
+        """Return the copies of versions of which the node knows lost parts. Each needs its id."""
+        return await self._server.find_damaged_versions(held)
 
     async def undo_resolve(self, *_which: Any, **_how: Any) -> NoReturn:  # noqa: ANN401
         """Raise `BadRequestError`. Use `restore` to recover a discarded version."""
@@ -292,7 +299,8 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
         if chosen.deleted or chosen is folder:
             changes.append(CommitDelete(path=full_path, base=base))
         else:
-            changes.append(await self._rewrite_change(full_path, chosen, full_path, base or ""))
+            marked = mark_if_kept(MarkedId.parse(base or ""), conflict.versions)
+            changes.append(await self._rewrite_change(full_path, chosen, full_path, str(marked)))
 
         [reply] = await self.apply([changes], consistency=consistency)
         ids = _committed_version_ids(reply)

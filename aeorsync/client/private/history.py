@@ -38,6 +38,7 @@ from aeorsync.client.private.store import (
     SMALL_VERSION_SIZE,
     ForgedEntry,
     VersionSelector,
+    is_stored_as,
     map_concurrently,
 )
 from aeorsync.client.private.vault import as_chunk
@@ -49,7 +50,7 @@ from aeorsync.client.private.writes import (
 )
 from aeorsync.client.trash_selection import deleted_together
 from aeorsync.core import paths
-from aeorsync.core.dicts import without_none
+from aeorsync.core.dicts import without_keys, without_none
 from aeorsync.core.hashing import parse_ids
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.errors import (
@@ -265,11 +266,9 @@ class PrivateHistoryCalls(PrivateWriteCalls):
     ) -> RestoreResult:
         state = VersionSelector(version, snapshot)
         top = (await self.store.look_up(full_path, state)).entry
-        then: dict[str, Entry] = {full_path: top}
-        if version is None:
-            then = await self._subtree(top, state)
         current = await self._stat_or_none(full_path)
         now = {} if current is None else await self._subtree(current, CURRENT_STATE)
+        then = await self._subtree(top, state, now) if version is None else {full_path: top}
         if version is not None and current is not None and current.is_folder != top.is_folder:
             raise ConflictError(f"{full_path} is now a {current.kind}; nothing was changed")
         losers = {} if snapshot is None else await self._losers_in_snapshot(then, snapshot)
@@ -341,12 +340,16 @@ class PrivateHistoryCalls(PrivateWriteCalls):
         found = await map_concurrently(read, in_conflict.values())
         return without_none(dict(zip(in_conflict, found, strict=True)))
 
-    async def _subtree(self, top: Entry, state: VersionSelector) -> dict[str, Entry]:
-        """Return an entry and all its descendants."""
+    async def _subtree(
+        self, top: Entry, state: VersionSelector, known: Mapping[str, Entry] | None = None
+    ) -> dict[str, Entry]:
+        """Return an entry and all its descendants. Headers of ``known`` versions are not read."""
         if not top.is_folder:
             return {top.path: top}
-        _, current = await self._list_encrypted(top.path, state, None, is_deep=True)
-        return {one.path: one for one in (top, *await self._decrypt_entries(current, state))}
+        _, stored = await self._list_encrypted(top.path, state, None, is_deep=True)
+        same = {at: one for at, one in (known or {}).items() if is_stored_as(one, stored.get(at))}
+        others = await self._decrypt_entries(without_keys(stored, same), state)
+        return {one.path: one for one in (top, *others)} | same
 
     async def _restore_to_time(
         self, path: str, at: PointInTime, preview: DryRunOptions | None
@@ -396,6 +399,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
             unversioned=[path] if reply.unversioned else [],
             disconnected_peers=reply.disconnected_peers,
             may_omit_deleted=reply.may_omit_deleted,
+            damaged={one: reply.damaged[one] for one in reply.damaged.keys() & plan.wanted},
         )
 
     async def _plan_restore(
@@ -498,6 +502,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
             )
             raise NotFoundError(text + await self._history_start_hint(at)) from error
         changes, unknown, after = [], list[str](), None
+        decrypt = self._server.decrypt_path
         while True:
             with self._server.plaintext_errors():
                 page = await self._node.restore(
@@ -509,15 +514,16 @@ class PrivateHistoryCalls(PrivateWriteCalls):
                     check_content=check_content,
                 )
             for one in page.changes:
-                if (full_path := self._server.decrypt_path(one.path)) not in {None, self.root}:
+                if (full_path := decrypt(one.path)) not in {None, self.root}:
                     changes.append(replace(one, path=full_path, was_at=None))
                     if one.was_at is not None and one.version is not None:
                         versions = one.version, *one.others
                         self.store.moved_paths.update(dict.fromkeys(versions, one.was_at))
-            unknown += filter(None, map(self._server.decrypt_path, page.unknown))
+            unknown += filter(None, map(decrypt, page.unknown))
             if (after := page.next) is None:
                 changes.sort(key=lambda one: one.path.split("/"))
-                return replace(page, changes=changes, unknown=unknown)
+                damaged = {decrypt(at) or "": one for at, one in page.damaged.items()}
+                return replace(page, changes=changes, unknown=unknown, damaged=damaged)
 
     async def _history_start_hint(self, at: PointInTime) -> str:
         """Return a sentence that says when the folder's history begins, if after ``at``."""
@@ -671,6 +677,8 @@ def _folder_entry(path: str) -> Entry:
 
 def _is_same_version(old: Entry, now: Entry | None) -> bool:
     """Return whether two versions are equal except for their authenticated headers."""
+    if old is now:
+        return True
     if now is None or old.is_folder or now.is_folder:
         return now is not None and old.is_folder and now.is_folder
     if isinstance(old, ForgedEntry) or isinstance(now, ForgedEntry):

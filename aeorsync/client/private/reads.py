@@ -29,7 +29,12 @@ from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath
 from aeorsync.core.private.keys import NAME_CONTINUATION, FolderKey
 from aeorsync.core.private.seals import strip_mark
-from aeorsync.errors import BadRequestError, NotFoundError, PreconditionError
+from aeorsync.errors import (
+    BadRequestError,
+    NotFoundError,
+    PreconditionError,
+    UnexpectedResponseError,
+)
 from aeorsync.remote.connection import Connection
 from aeorsync.wire.limits import MAX_LINK_HOPS
 from aeorsync.wire.sync import FolderAdded
@@ -264,7 +269,8 @@ class PrivateReadCalls(BaseClient):
         listed = {}
         if is_many:
             await self._server.deletion_records.refresh(unless_within_s=RECORD_CACHE_S)
-            listed = await self._server.look_up(files)
+            with suppress(UnexpectedResponseError):  # one lost chunk list fails the whole page
+                listed = await self._server.look_up(files)
 
         async def decrypt_entry(path: str) -> Entry | None:
             one = listed.get(path)

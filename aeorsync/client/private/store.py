@@ -435,6 +435,14 @@ def entry_from_listing(listed: FileAdded | LinkAdded, node_entry: Entry) -> Entr
     )
 
 
+def is_stored_as(entry: Entry, node_entry: Entry | None) -> bool:
+    """Return whether a decrypted file, which may be damaged, is that very entry of the node."""
+    if node_entry is None or node_entry.is_folder or node_entry.conflict or entry.conflict:
+        return False
+    is_forged = isinstance(entry, ForgedEntry) and entry.flaw != HEADER_UNAVAILABLE
+    return not is_forged and strip_mark(entry.etag) == node_entry.etag
+
+
 def _with_plaintext_path(node_entry: Entry, path: str, **fields: object) -> Entry:
     return replace(node_entry, path=path, name=paths.name(path), hash="", **fields)
 

@@ -95,6 +95,7 @@ class RemainingWork(msgspec.Struct):
         needs_full_pass: Whether the next pass must cover the whole folder. Set after all stages.
         root_hash: The server state up to which all changes were read. Empty if there is none.
         server_damage: `DiffReply.damage` of the last page that was read; None without any.
+        may_need_copies: `DiffReply.may_need_copies` of that page.
     """
 
     retry_paths: set[str] = set()
@@ -104,6 +105,7 @@ class RemainingWork(msgspec.Struct):
     root_hash: str = ""
     timed_waits: dict[str, float] = {}
     server_damage: str | None = None
+    may_need_copies: bool | None = None
 
 
 class PassStats(msgspec.Struct):

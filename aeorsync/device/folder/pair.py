@@ -104,7 +104,7 @@ class SyncPair(msgspec.Struct):
             the folder has no record among theirs.
         lender: Lends the files to the node on this machine. None unless that was turned on.
         handled_damage: The `DiffReply.damage` after which the folder last sent what it could.
-        is_server_damaged: Whether the last page of changes had a `DiffReply.damage`.
+        may_need_copies: `DiffReply.may_need_copies` of the last page of changes.
     """
 
     root: SafeRoot
@@ -140,7 +140,7 @@ class SyncPair(msgspec.Struct):
     login_id: str = ""
     lender: Lender | None = None
     handled_damage: str = ""
-    is_server_damaged: bool = False
+    may_need_copies: bool = False
 
     @property
     def may_upload(self) -> bool:

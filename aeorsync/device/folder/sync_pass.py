@@ -233,12 +233,12 @@ class SyncPass:
 
     def _remember_damage(self) -> None:
         """Keep the server's report for passes that apply changes without reading any."""
-        if (damage := self._context.remaining.server_damage) is not None:
-            self._pair.is_server_damaged = bool(damage)
+        if (may_need_copies := self._context.remaining.may_need_copies) is not None:
+            self._pair.may_need_copies = may_need_copies
 
     async def _offer_last_copies(self, plan: Plan) -> None:
         self._remember_damage()
-        if self._pair.is_server_damaged and plan.has_steps and not self._options.dry_run:
+        if self._pair.may_need_copies and plan.has_steps and not self._options.dry_run:
             from aeorsync.device.folder.stages.last_copies import offer_last_copies  # noqa: PLC0415  # rare
 
             await offer_last_copies(self._pair, self._context, plan)

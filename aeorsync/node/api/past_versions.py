@@ -183,16 +183,19 @@ async def _read_contents(node: Node, reading: Reading, contents: Sequence[Conten
         reading.read_bytes += content.size
 
 
-async def read_replaced_contents(call: Call, find: Callable[[], Iterable[Content]]) -> None:
+async def read_replaced_contents(
+    call: Call, find: Callable[[], Iterable[Content]]
+) -> set[Content]:
     """Read what a restore replaces, so that devices learn of damage before they drop their copies.
 
-    Damage does not stop the restore, which may be meant to repair it.
+    Return the damaged contents. They do not stop the restore, which may be meant to repair it.
     """
     reading = await resume_reading(call)
     contents = await blocking.run(lambda: dict.fromkeys(find()))
     if unread := [one for one in contents if one not in reading.replaced]:
         work = _read_replaced(call.node, reading, unread)
         await reading.run(work, sum(one.size for one in unread))
+    return {one for one in contents if not reading.replaced[one]}
 
 
 async def read_current_file(call: Call, path: TreePath) -> None:
@@ -207,12 +210,10 @@ async def read_current_file(call: Call, path: TreePath) -> None:
 
 
 async def _read_replaced(node: Node, reading: Reading, contents: Sequence[Content]) -> None:
-    are_complete = True
     for content in contents:
-        are_complete &= await blocking.run(read_whole_file, node.repository, content)
-        reading.replaced.add(content)
+        reading.replaced[content] = await blocking.run(read_whole_file, node.repository, content)
         reading.read_bytes += content.size
-    if not are_complete and node.repository.store.is_shared:
+    if node.repository.store.is_shared and not all(map(reading.replaced.get, contents)):
         await asyncio.sleep(SHARED_REUSE_S)  # until all its processes know
 
 

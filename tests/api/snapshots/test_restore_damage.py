@@ -71,7 +71,7 @@ def test_a_restore_finds_the_damage_in_what_it_replaces(
     url, body = restore_request(route, root, then, kept["version"])
     call.json("POST", url, json=body)
     assert call.read("/d/photo") == GOOD
-    held = [content_hash(newer).hex()]
+    held = [{"path": "/d/photo", "version": "", "content_hash": content_hash(newer).hex()}]
     assert call.json("POST", "/sync/damaged", json={"held": held})["needed"] == held
 
 

@@ -247,17 +247,56 @@ FileReader.check_content, readings._WAIT_S = check_content, 0.01
     assert (reads.read_text().split(), set(progress)) == (["3"], {3})
 
 
+@pytest.mark.parametrize("option", ["--version", "--at"])
 def test_a_restore_says_that_the_replaced_version_is_damaged(
-    aeorsync: Call, node: NodeProcess, client: Client, top: str
+    aeorsync: Call, node: NodeProcess, client: Client, top: str, option: str
 ) -> None:
     path, newer = f"{top}/a.txt", seeded_bytes(20_000)
-    old = client.stat(path).version
+    old = client.stat(path).version if option == "--version" else checkpoint_time()
     client.put(path, newer)
     rot(node.data, newer)
-    done = aeorsync("restore", path, "--version", old)
+    done = aeorsync("restore", path, option, old)
     assert client.read(path) == b"good"
     assert "the replaced version is damaged" in done.out
     assert "is kept" not in done.out
+
+
+def test_the_restore_of_a_folder_names_the_damaged_versions_that_it_replaces(
+    aeorsync: Call, node: NodeProcess, client: Client, top: str
+) -> None:
+    then, newer = checkpoint_time(), seeded_bytes(20_000)
+    client.put(f"{top}/a.txt", newer)
+    client.put(f"{top}/b.txt", b"intact")
+    rot(node.data, newer)
+    done = aeorsync("restore", top, "--at", then)
+    assert f"damaged, and now replaced: {top}/a.txt\n" in done.out
+
+
+@pytest.mark.parametrize("option", ["--version", "--at"])
+@pytest.mark.parametrize("target", ["server", "folder"])
+def test_a_private_restore_reports_damage_unless_the_folder_has_repaired_it(
+    aeorsync: Call,
+    node: NodeProcess,
+    client: Client,
+    top: str,
+    tmp_path: Path,
+    target: str,
+    option: str,
+) -> None:
+    folder, path = tmp_path / "diary", f"{top}/diary/day"
+    folder.mkdir()
+    sync = "sync", folder, f"{node.url}{top}/diary", "--private"
+    (folder / "day").write_text("old")
+    aeorsync(*sync)
+    old = checkpoint_time()
+    if option == "--version":
+        old = json.loads(aeorsync("stat", path, "--json").out)["version"]
+    (folder / "day").write_bytes(seeded_bytes(20_000))
+    aeorsync(*sync)
+    (file,) = (one for one in client.walk(f"{top}/diary.private") if one.size > 20_000)
+    rot(node.data, client.read(file.path), 10_000)
+    done = aeorsync("restore", path if target == "server" else folder / "day", option, old)
+    assert ("the replaced version is damaged" in done.out) == (target == "server")
 
 
 def test_the_history_shows_no_size_for_an_unreadable_private_version(

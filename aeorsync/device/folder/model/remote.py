@@ -30,6 +30,7 @@ from aeorsync.errors import BadRequestError
 from aeorsync.wire import sync
 from aeorsync.wire.blobs import CommitReply, CommitRequest, ConfigReply
 from aeorsync.wire.clones import ClonePiece, CloneReply
+from aeorsync.wire.damaged import HeldCopy
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import parse_closed
@@ -110,10 +111,8 @@ class Server(Protocol):
     async def damaged_paths(self, folder: str) -> list[str]:
         """Return the files in a folder whose content the server has lost."""
 
-    async def find_damaged_versions(
-        self, versions: Iterable[str], contents: Iterable[bytes] = ()
-    ) -> set[str]:
-        """Return the version ids and hex content hashes of which the server knows lost parts."""
+    async def find_damaged_versions(self, held: Iterable[HeldCopy]) -> set[HeldCopy]:
+        """Return the copies of versions of which the server knows lost parts."""
 
     async def send_chunks(
         self,

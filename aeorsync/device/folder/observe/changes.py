@@ -188,6 +188,7 @@ class RemoteChangeReader:
             diff = partial(diff, omit_chunks=True)
         async for page in diff_pages(diff, cursor, self._context.scope.globs):
             self._context.remaining.server_damage = page.damage or ""
+            self._context.remaining.may_need_copies = bool(page.may_need_copies)
             if inline and page.inline:  # of one page only, which bounds their memory
                 # Imported here: a pass without changes does not need decompression.
                 from aeorsync.client.calls.inline import read_inline_chunks  # noqa: PLC0415

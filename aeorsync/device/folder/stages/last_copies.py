@@ -1,4 +1,4 @@
-"""Offers the server the files that a plan would replace or delete, while it reports damage.
+"""Offers the server the files that a plan would replace or delete, while it may need them.
 
 Such a file may be the last good copy of a version in the server's history. If the server needs it,
 it is sent first. If that fails, only that path waits: until the user moves the file away, or the
@@ -17,6 +17,7 @@ from aeorsync.device.folder.pair import SyncPair
 from aeorsync.device.folder.resend import explain_failure, read_chunk_list, send_lost_chunks
 from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
+from aeorsync.wire.damaged import HeldCopy
 
 _UNREPAIRED_REASON: Final = "the lost part cannot be made from the file"
 
@@ -78,6 +79,9 @@ def _list_given_up(pair: SyncPair, plan: Plan) -> Iterator[_Copy]:
 
 
 async def _filter_needed(pair: SyncPair, copies: Sequence[_Copy]) -> list[_Copy]:
-    versions, contents = {one.version for one in copies} - {""}, {one.content for one in copies}
-    needed = await pair.server.find_damaged_versions(versions, contents)
-    return [one for one in copies if one.version in needed or one.content.hex() in needed]
+    held = {
+        one: HeldCopy(pair.scope.absolute(one.path), one.version, one.content.hex())
+        for one in copies
+    }
+    needed = await pair.server.find_damaged_versions(held.values())
+    return [one for one in copies if held[one] in needed]

@@ -104,6 +104,8 @@ class MomentReply(msgspec.Struct, frozen=True):
             from the key, so that deleted ones are not restored. Otherwise absent.
         temporary: The first 1000 of those files whose names the key may know. Absent if there
             are none.
+        damaged: The ids of up to 1000 replaced versions that are damaged, by path. Their restore
+            can be undone only after a device has sent them. Absent if there are none.
     """
 
     restored: bool
@@ -124,6 +126,7 @@ class MomentReply(msgspec.Struct, frozen=True):
     may_omit_deleted: bool | UnsetType = UNSET
     omits_temporary: bool | UnsetType = UNSET
     temporary: list[str] | UnsetType = UNSET
+    damaged: dict[str, str] | UnsetType = UNSET
 
 
 def precondition_check(call: Call) -> Callable[[Draft], object]:
@@ -236,11 +239,7 @@ async def restore_subtree_at_time(
     files = [was.content for one in found for was in one.versions if was.is_file]
     is_checked = check_content or not is_dry_run
     absent = frozenset(await find_unreadable_contents(call, files) if is_checked else ())
-    if is_checked:
-        replaced = [one.now for one in found if one.is_known and one.now is not None]
-        await read_replaced_contents(
-            call, lambda: (one.content for one in replaced if one.is_file)
-        )
+    damaged = await _find_damaged_replaced(call, found) if is_checked else {}
     is_all_missing = bool(absent) and absent.issuperset(files)
 
     def plan() -> tuple[list[PathDifference], list[PathDifference]]:
@@ -285,6 +284,7 @@ async def restore_subtree_at_time(
                 may_omit_deleted=(is_folder and is_expired) or UNSET,
                 omits_temporary=omits_temporary or UNSET,
                 temporary=temporary or UNSET,
+                damaged=damaged or UNSET,
             )
 
         return json_response(await call.run_queued(preview))
@@ -304,10 +304,19 @@ async def restore_subtree_at_time(
     def reply(done: tuple[list[PathDifference], int]) -> Json[MomentReply]:
         restored, before = done
         listed_changes = _sorted_by_path([*restored, *unknown])
-        return json_response(build_reply(listed_changes, listed_changes, before, _MAX_LISTED))
+        result = build_reply(listed_changes, listed_changes, before, _MAX_LISTED)
+        return json_response(replace(result, damaged=damaged or UNSET))
 
     ready = await call.run_queued(partial(node.repository.run_detached, operation, call.intent))
     return await call.commit(lambda by: node.repository.commit(ready, by, alone=True), reply)
+
+
+async def _find_damaged_replaced(call: Call, found: Sequence[PathDifference]) -> dict[str, str]:
+    """Read the current versions that a restore replaces. Return the ids of the damaged ones."""
+    files = {one.path: one.now for one in found if one.is_known and one.now and one.now.is_file}
+    damaged = await read_replaced_contents(call, lambda: (one.content for one in files.values()))
+    ids = ((path, one.id) for path, one in files.items() if one.content in damaged)
+    return dict(islice(ids, _MAX_LISTED))
 
 
 def _skipped_temporary(

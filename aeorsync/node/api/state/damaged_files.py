@@ -68,6 +68,11 @@ class DamagedFiles:
         self._files: dict[str, set[bytes]] = {}
         self._reuse_until_s = self._healthy_until_s = -math.inf
 
+    @property
+    def known(self) -> dict[str, set[bytes]]:
+        """The last result of `find`. Never blocks."""
+        return self._files
+
     def may_exist(self, repository: Repository, now_s: float) -> bool:
         """Whether any file or old version may be damaged. Never blocks."""
         may_be_lost = repository.lost_chunks.may_exist and now_s >= self._healthy_until_s

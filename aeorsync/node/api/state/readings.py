@@ -1,5 +1,6 @@
-"""Remembers which contents a restore has read, so that its requests can be short.
+"""Verifies the contents of a restore in the background, so that its requests can be short.
 
+A *reading* is that verification: the node reads each content from its disk and checks its hashes.
 A client that sends `READING_HEADER` gets `BusyError` while the node reads, and asks again.
 All requests with the same id share the results, so a preview and its restore read only once.
 """
@@ -22,14 +23,14 @@ class Reading:
 
     Attributes:
         is_intact: The result for each content that is to be restored.
-        replaced: The contents that were read because they are to be replaced.
+        replaced: Whether each content that is to be replaced is complete on this node.
         read_bytes: How much of the current work is done.
         total_bytes: The size of the current work.
     """
 
     def __init__(self, wait_s: float | None = None) -> None:
         self.is_intact: dict[Content, bool] = {}
-        self.replaced: set[Content] = set()
+        self.replaced: dict[Content, bool] = {}
         self.read_bytes = self.total_bytes = 0
         self._wait_s = wait_s
         self._task: asyncio.Task[None] | None = None

@@ -21,7 +21,6 @@ from functools import partial
 
 import msgspec
 import zstandard
-from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 from starlette.responses import Response
 
@@ -53,7 +52,7 @@ from aeorsync.node.api.cluster.members import (
     scope_of_caller,
 )
 from aeorsync.node.api.device_names import device_of
-from aeorsync.node.api.operations.damaged import damage_token
+from aeorsync.node.api.operations.damaged import PageMarks, page_marks
 from aeorsync.node.api.request import permissions
 from aeorsync.node.api.request.positions import FeedPosition, FeedPositions
 from aeorsync.node.api.state.node import Caller, Node
@@ -169,12 +168,12 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         if isinstance(outcome, DiffReply):
             return json_response(outcome)
         since, reader_filter = outcome.since, outcome.reader_filter
-    damage = UNSET if call.caller.is_peer else await damage_token(call)
+    marks = PageMarks() if call.caller.is_peer else await page_marks(call)
     root = call.node.repository.head.root.hex()
     if since == root and reader_filter.effective_access.is_unrestricted:
         reply = DiffReply(root_hash=root, changes=Changes(), cluster=call.node.cluster, items=True)
         policies = _policies_digest(call.node, reader_filter)
-        return json_response(replace(reply, policies=policies, damage=damage))
+        return json_response(marks.add_to(replace(reply, policies=policies)))
     inline = _inline_hashes(call, reader_filter)
     page = partial(
         _json_page,
@@ -185,15 +184,15 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         inline,
         is_peer=call.caller.is_peer,
         omits_chunks=OMIT_CHUNKS in omitted_parts(call),
-        damage=damage,
+        marks=marks,
     )
     if call.caller.is_peer:
         body, chunk_ids = await with_recovery(call.node, page)
     else:
         body, chunk_ids = await with_async_recovery(call.node, partial(call.run_queued, page))
         # The page may have a restore that has just found the version that it replaces damaged.
-        if damage is UNSET and (damage := await damage_token(call)):
-            marked = partial(call.run_queued, partial(page, damage=damage))
+        if not marks.may_need_copies and (marks := await page_marks(call)).may_need_copies:
+            marked = partial(call.run_queued, partial(page, marks=marks))
             body, chunk_ids = await with_async_recovery(call.node, marked)
     call.memory.reserve(len(body))
     await call.node.files.chunk_access.allow_temporarily(reader_filter.effective_access, chunk_ids)
@@ -422,7 +421,7 @@ def _json_page(
     *,
     is_peer: bool,
     omits_chunks: bool,
-    damage: str | UnsetType,
+    marks: PageMarks,
 ) -> tuple[bytes, Collection[bytes]]:
     repository = node.repository
     folders = tuple(map(literal_prefix, request.paths or ()))
@@ -458,7 +457,7 @@ def _json_page(
         token, more=not position.exact, full=base.is_full_listing, begins=base.is_first_page
     )
     policies = _policies_digest(node, reader_filter)
-    reply = replace(reply, cluster=node.cluster, policies=policies, damage=damage)
+    reply = marks.add_to(replace(reply, cluster=node.cluster, policies=policies))
     if inline_hashes and (chunks := inline_chunks(repository, reply.changes, inline_hashes)):
         reply = replace(reply, inline=chunks)
     is_limited = not reader_filter.effective_access.is_unrestricted

@@ -11,15 +11,14 @@ checks more, but requires a stopped node.
 from collections.abc import Callable, Iterator
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
-from itertools import chain, groupby, islice
+from itertools import chain, islice
 
 from aeorsync.core.dicts import group_pairs
 from aeorsync.core.hashing import node_id
-from aeorsync.core.paths import TreePath, from_key
+from aeorsync.core.paths import from_key
 from aeorsync.core.tree.nodes import EMPTY_ROOT
-from aeorsync.core.versions import Content, Version, decode_entry, references
+from aeorsync.core.versions import Content, decode_entry, references
 from aeorsync.errors import CorruptError
-from aeorsync.node.storage.commit.replaced_versions import past_versions
 from aeorsync.node.storage.content.files import FileReader, LostChunkError, NonQuarantiningSource
 from aeorsync.node.storage.repository import Repository
 from aeorsync.node.storage.snapshots.snapshots import retained_trees
@@ -117,21 +116,6 @@ def find_history_with_chunks(repository: Repository, ids: AbstractSet[bytes]) ->
         and not ids.isdisjoint(_list_chunks(repository, data, with_deleted=True))
     )
     return list(dict.fromkeys(islice(chain(in_snapshots, old_versions), MAX_FILES)))
-
-
-def list_kept_files(repository: Repository) -> Iterator[tuple[TreePath, Version]]:
-    """Yield the current files first and the old versions last, so a commit can hide none."""
-    in_snapshots = ((key, data) for _, key, data in _list_snapshot_entries(repository))
-    for key, data in chain(_list_live_entries(repository), in_snapshots):
-        if not is_system_key(key):
-            versions = decode_entry(data).versions
-            yield from ((from_key(key), one) for one in versions if one.is_live_file)
-    for owner, _ in groupby(history_owner_key(key) for key, _ in _list_tombstones(repository)):
-        if not is_system_key(owner):
-            path = from_key(owner)
-            with repository.view() as view:
-                old = [past.version for past in past_versions(view, path)]
-            yield from ((path, one) for one in old if one.is_file)
 
 
 def _list_live_entries(repository: Repository) -> Iterator[tuple[bytes, bytes]]:
