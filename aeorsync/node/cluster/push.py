@@ -199,14 +199,7 @@ class PushCycle:
         """Offer a page and send its chunks; return the last response."""
         context = self._context
         connection = context.connection
-        header = self.make_header(page)
-        if self._records_position and not (self.report.is_partial or page.has_more):
-            header = replace(
-                header,
-                knowledge=self._knowledge_to_send(known),
-                offered=offered,
-                taken_filters=None if offered is None else self._peer_filters,
-            )
+        header = self._header_with_vectors(page, known, offered)
         frames = entry_frames(page.items)
         files = await blocking.run(_page_file_keys, page) if page.items else {}
         file_bytes = sum(file.size for file in files)
@@ -245,6 +238,20 @@ class PushCycle:
             delivered = [name for name in wanted if name not in lost]
             sent.update(delivered)
             sent_count += len(delivered)
+
+    def _header_with_vectors(
+        self, page: FeedPage, known: Knowledge, offered: Vector | None
+    ) -> OfferHeader:
+        """Return the header of a page. Only the last page of a complete cycle has the vectors."""
+        header = self.make_header(page)
+        if not self._records_position or self.report.is_partial or page.has_more:
+            return header
+        return replace(
+            header,
+            knowledge=self._knowledge_to_send(known),
+            offered=offered,
+            taken_filters=None if offered is None else self._peer_filters,
+        )
 
     def _knowledge_to_send(self, known: Knowledge) -> Vector | None:
         """Return the knowledge vector that the peer has after the last page, if it gains one."""

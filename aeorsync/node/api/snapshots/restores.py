@@ -197,6 +197,14 @@ def _access_at_time(access: KeyAccess, path: TreePath, when_ms: int) -> KeyAcces
     return earlier
 
 
+def _require_past(call: Call, when_ms: int) -> None:
+    # Version timestamps can be ahead of this clock while a peer's clock is ahead.
+    if when_ms >= max(call.node.wall.now_ms(), hlc.wall_ms(call.node.repository.head.stamp)):
+        raise BadRequestError(
+            "`at` must be a time in the past, in milliseconds; nothing was changed"
+        )
+
+
 async def restore_subtree_at_time(
     call: Call,
     path: TreePath,
@@ -214,11 +222,7 @@ async def restore_subtree_at_time(
     any of the paths.
     """
     node, access = call.node, call.caller.access
-    # Version timestamps can be ahead of this clock while a peer's clock is ahead.
-    if when_ms >= max(node.wall.now_ms(), hlc.wall_ms(node.repository.head.stamp)):
-        raise BadRequestError(
-            "`at` must be a time in the past, in milliseconds; nothing was changed"
-        )
+    _require_past(call, when_ms)
     if not access.may_list(path):
         permissions.require(call, path, Op.READ)
 
