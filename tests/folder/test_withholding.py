@@ -7,11 +7,12 @@ import shutil
 import time
 from contextlib import ExitStack
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 import pytest
 from msgspec.structs import replace
 
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.device.folder.context import PassStats, UrgentChanges
 from aeorsync.device.folder.disk.root import SafeRoot
 from aeorsync.device.folder.ledger import withheld_paths
@@ -24,6 +25,7 @@ from aeorsync.device.folder.scan import listing
 from aeorsync.device.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.device.folder.stages.planning import PlanBuilder
 from aeorsync.device.folder.sync_pass import SyncPass
+from aeorsync.errors import DeniedError
 from tests.folder.scenarios import (
     PULL,
     Person,
@@ -34,7 +36,13 @@ from tests.folder.scenarios import (
     wait_for_content,
     watching_all,
 )
-from tests.support.folders.synced_folders import delete_ledger, delete_leftovers
+from tests.support.folders.synced_folders import (
+    SyncedFolder,
+    delete_ledger,
+    delete_leftovers,
+    tree,
+)
+from tests.support.private.folders import PrivateFolderSetup
 from tests.support.timing.loops import until
 
 RULES = f"shop/{IGNORE_FILE_NAME}"
@@ -177,6 +185,75 @@ def test_a_purged_directory_stays_withheld_for_that_cause_when_it_is_renamed(a, 
         assert (outcome.uploaded, problem.path, "purged" in problem.message) == (0, "cv-old", True)
     b.create_files("cv/new")
     assert b.sync().uploaded == 2
+
+
+@pytest.fixture(params=["sent", "refused", "private"])
+def renames(request, monkeypatch, node, tmp_path: Path, person) -> tuple[SyncedFolder, ...]:
+    """Two devices, whose renames of directories the server may not get as such."""
+    if request.param == "private":
+        diary = PrivateFolderSetup(node, f"/{tmp_path.name}", tmp_path)
+        return diary.add_device(), diary.add_device()
+    if request.param == "refused":
+        monkeypatch.setattr(SyncCalls, "move_item", AsyncMock(side_effect=DeniedError("refused")))
+    return person("a"), person("b")
+
+
+def withhold_single_files(a: SyncedFolder, b: SyncedFolder) -> None:
+    """Leave ``b`` with deleted files in directories that are still synced."""
+    for path in ("d/keep", "d/gone", "d/sub/keep", "d/sub/gone"):
+        a.write(path, path)
+    sync(a, b)
+    for path in ("d/gone", "d/sub/gone"):
+        (a.path / path).unlink()
+    a.sync()
+    delete_ledger(b)
+    b.sync()
+
+
+def test_deleted_files_stay_withheld_when_their_synced_directory_moves(renames) -> None:
+    a, b = renames
+    withhold_single_files(a, b)
+    (b.path / "attic").mkdir()
+    for old, new in (("d", "e"), ("e", "attic/f")):
+        (b.path / old).rename(b.path / new)
+        problems = b.sync().problems
+        assert sorted(one.path for one in problems) == [f"{new}/gone", f"{new}/sub/gone"]
+        assert all("may have been deleted" in one.message for one in problems)
+    a.sync()
+    assert not list(a.path.rglob("gone"))
+    assert a.read("attic/f/sub/keep") == "d/sub/keep"
+    delete_leftovers(b)
+    assert tree(b.path).keys() == tree(a.path).keys()
+
+
+@pytest.mark.parametrize("renames", ["refused"], indirect=True)
+async def test_a_watcher_keeps_the_files_of_a_renamed_directory_withheld(renames) -> None:
+    a, b = renames
+    await asyncio.to_thread(withhold_single_files, a, b)
+    async with watching_all(b):
+        await idle(b)
+        b.move("d", "e")
+        await until(lambda: "e/sub/gone" in str(b.events))
+        await idle(b)
+    await asyncio.to_thread(a.sync)
+    assert set(a.texts) == {"e/keep", "e/sub/keep"}
+
+
+@pytest.mark.parametrize("path", ["mine", "mine/x"])
+def test_renaming_a_directory_does_not_release_what_is_withheld_from_it(renames, path) -> None:
+    a, _ = renames
+    a.write("shared/other", "other")
+    a.sync()
+    a.write(f"shared/{path}", "secret")
+    with Ledger(a.ledger) as ledger:
+        withheld_paths.add_left_behind(ledger, ["shared/mine"])
+    a.sync()
+    (a.path / "shared").rename(a.path / "renamed")
+    a.write("shared/new", "new")
+    [problem] = a.sync().problems
+    assert (problem.path, "more people" in problem.message) == ("renamed/mine", True)
+    release(a, "renamed")
+    assert not a.sync().problems
 
 
 def test_a_directory_that_is_withheld_from_its_place_is_uploaded_only_from_another(a) -> None:

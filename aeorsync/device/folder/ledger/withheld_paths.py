@@ -29,12 +29,9 @@ from aeorsync.device.folder.model.local import Fingerprint
 _UNKNOWN_PARENT_ID: Final = 0
 
 
-def add_once_ignored(ledger: Ledger, parent_ids: Mapping[str, int]) -> None:
-    """Withhold paths that used to be ignored.
-
-    ``parent_ids`` has the ID of each path's directory, by which its record follows a local rename.
-    """
-    ledger.journal.withheld.update(parent_ids)
+def set_parent_ids(ledger: Ledger, parent_ids: Mapping[str, int]) -> None:
+    """Store the IDs of the directories of withheld paths, by which these follow a local rename."""
+    ledger.journal.withheld.update({path: id_ for path, id_ in parent_ids.items() if id_})
 
 
 def add_missing(ledger: Ledger, paths: Iterable[str]) -> set[str]:
@@ -73,20 +70,38 @@ def follow_directory(ledger: Ledger, old: str, new: str) -> None:
         causes = [path for path in causes if path not in journal.left_behind]
     if not causes:
         return
-    kinds: tuple[PathRecords[Any], ...] = (
-        journal.withheld,
-        journal.left_behind,
-        journal.found_in_shares,
-        journal.leftovers,
-    )
     with ledger.transaction():
-        for records in kinds:
-            inside = {
-                new + path.removeprefix(old): value
-                for path, value in records.all().items()
-                if local.is_inside(path, old)
-            }
-            records.update(inside | {new: records.get(max(causes, key=len))})
+        for records in _record_kinds(ledger):
+            records.update(
+                _moved_records(records, {old: new}) | {new: records.get(max(causes, key=len))}
+            )
+        journal.withheld.update({new: _UNKNOWN_PARENT_ID})
+
+
+def follow_parents(ledger: Ledger, new_paths: Mapping[str, str]) -> None:
+    """Withhold the new paths of withheld entries whose directories have moved, for their causes.
+
+    The old records stay, since another directory may have taken the name.
+    """
+    with ledger.transaction():
+        for records in _record_kinds(ledger):
+            records.update(_moved_records(records, new_paths))
+        ledger.journal.withheld.update(dict.fromkeys(new_paths, _UNKNOWN_PARENT_ID))
+
+
+def _record_kinds(ledger: Ledger) -> tuple[PathRecords[Any], ...]:
+    journal = ledger.journal
+    return journal.withheld, journal.left_behind, journal.found_in_shares, journal.leftovers
+
+
+def _moved_records[T](records: PathRecords[T], new_paths: Mapping[str, str]) -> dict[str, T]:
+    """Return the records at and below some paths, keyed by their new paths."""
+    return {
+        new_paths[old] + path.removeprefix(old): value
+        for path, value in records.all().items()
+        for old in local.path_and_ancestors(path)
+        if old in new_paths
+    }
 
 
 def add_suspects(

@@ -11,12 +11,12 @@ new file that they ignore is withheld, unless the user has edited the ignore fil
     its directory was moved locally, and another took the name  moved away with it
 
 The outermost ignored path is recorded in the transaction that accepts the new rules. The record
-covers everything at and below that path that was never synced. It follows a rename of the parent
-directory. It also outlasts a deletion of the path itself, which may be half of a save or a
-rebuild. It is removed when the user releases it, when a rule ignores the path again, or when the
-parent directory is deleted.
+covers everything at and below that path that was never synced. It outlasts a deletion of the path
+itself, which may be half of a save or a rebuild. It is removed when the user releases it, when a
+rule ignores the path again, or when the parent directory is deleted.
 
-A directory that is withheld, for this or any other cause, is recognized by its ID after a rename.
+Whatever the cause of a record, it follows a local rename even if the server does not get that as a
+move. An entry is recognized by its name and its parent's ID, and a directory also by its own ID.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -158,15 +158,13 @@ class WithheldFinder:
         """
         if not (self._new_paths or is_full):
             return {}
+        self._follow_renamed_parents()
         self._follow_renamed_directories()
-        accepted, recorded = self._journal.accepted_rules.all(), self._journal.withheld.all()
+        accepted, recorded = self._journal.accepted_rules.all(), {*self._journal.withheld.all()}
         if not (accepted or recorded or self._current_texts or self._journal.withheld_directories):
             return {}
-        added = (
-            self._no_longer_ignored(accepted, is_full=is_full)
-            | self._find_moved_withheld(recorded)
-        ) - {*recorded}
-        recorded |= self._parent_ids(added)
+        added = self._no_longer_ignored(accepted, is_full=is_full) - recorded
+        recorded |= added
         withheld = {
             path: covering[-1]
             for path in (self._new_paths if recorded else ())
@@ -178,13 +176,40 @@ class WithheldFinder:
         }
         ledger = self._context.ledger
         with ledger.transaction():
-            withheld_paths.add_once_ignored(ledger, {path: recorded[path] for path in added})
+            withheld_paths.add_missing(ledger, added)
+            # Only a full pass has seen where a replaced parent went, so only that renews an ID.
+            current = added.union(withheld.values()) if is_full else added
+            withheld_paths.set_parent_ids(ledger, self._parent_ids(current))
             self._record_directories(withheld, is_full=is_full)
             if is_full and "" not in self._unread:
                 self._accept_current_rules(accepted)
                 obsolete = self._find_obsolete_records(recorded, {*withheld.values()})
                 withheld_paths.remove(ledger, obsolete)
         return withheld
+
+    def record_missing_parent_ids(self) -> None:
+        """Store the parents' IDs for the paths that other steps have withheld."""
+        recorded = self._journal.withheld.all()
+        if ids := self._parent_ids(path for path, id_ in recorded.items() if not id_):
+            withheld_paths.set_parent_ids(self._context.ledger, ids)
+
+    def _follow_renamed_parents(self) -> None:
+        """Withhold the new paths of withheld entries whose directories were renamed."""
+        recorded = self._journal.withheld.all()
+        known = {(local.name(path), id_): path for path, id_ in recorded.items() if id_}
+        if not known:
+            return
+        names = {name for name, _ in known}
+        alike = (
+            path for path in self._new_paths if path not in recorded and local.name(path) in names
+        )
+        new_paths = {
+            old: path
+            for path, id_ in self._parent_ids(alike).items()
+            if (old := known.get((local.name(path), id_), path)) != path
+        }
+        if new_paths:
+            withheld_paths.follow_parents(self._context.ledger, new_paths)
 
     def _follow_renamed_directories(self) -> None:
         """Withhold the new paths of withheld directories."""
@@ -259,18 +284,8 @@ class WithheldFinder:
                 texts[folder] = self._current_texts.get(folder, ())
         return texts
 
-    def _find_moved_withheld(self, recorded: Mapping[str, int]) -> set[str]:
-        """Return the new paths of withheld entries whose directory was renamed."""
-        known = {(local.name(path), id_) for path, id_ in recorded.items() if id_}
-        names = {name for name, _ in known}
-        alike = (
-            path for path in self._new_paths if path not in recorded and local.name(path) in names
-        )
-        ids = self._parent_ids(alike) if known else {}
-        return {path for path, id_ in ids.items() if (local.name(path), id_) in known}
-
     def _parent_ids(self, paths: Iterable[str]) -> dict[str, int]:
-        parents = {path: local.parent(path) for path in paths}
+        parents = {path: parent for path in paths if (parent := local.parent(path))}
         ids = directory_ids.read_ids(self._context.root, {*parents.values()}) if parents else {}
         return {path: ids.get(parent, directory_ids.UNKNOWN) for path, parent in parents.items()}
 

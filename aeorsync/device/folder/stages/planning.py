@@ -87,9 +87,10 @@ class PlanBuilder:
         pair, options, status = self._pair, self._options, self._verified.status
         # Each path is removed from this copy once it is planned or postponed.
         local_changes = dict(self._verified.local.changes)
-        withheld_paths = withheld.WithheldFinder(
+        finder = withheld.WithheldFinder(
             self._context, options, self._verified.local.scan, local_changes
-        ).find(is_full=self._scan_scope.paths is None)
+        )
+        withheld_paths = finder.find(is_full=self._scan_scope.paths is None)
         if self._changes.waits:
             for path in list(filter(subtree_test(self._changes.waits), local_changes)):
                 del local_changes[path]
@@ -142,6 +143,7 @@ class PlanBuilder:
             plan.postpone(ignore_files_first.wait_for_ignore_files(plan, self._ledger))
         if plan.local_deletes:
             pair.save_bases.record_deletions(plan.local_deletes)
+        finder.record_missing_parent_ids()
         return PlanResult(plan, skipped, find_doubtful_saves(self._ledger, plan.uploads))
 
     def _add_remote_changes(
