@@ -201,6 +201,24 @@ def unreadable(monkeypatch: pytest.MonkeyPatch) -> set[str]:
     return names
 
 
+@pytest.mark.parametrize("is_full", [False, True])
+def test_a_move_into_a_new_unreadable_directory_is_no_deletion(
+    a: Person, gate: Gate, unreadable: set[str], *, is_full: bool
+) -> None:
+    a.create_files("thesis.odt")
+    a.sync()
+    (a.path / "box").mkdir()
+    a.move("thesis.odt", "box/final.odt")
+    if not is_full:
+        scan_only(a, "box", "thesis.odt")
+    for _ in range(2):
+        assert ("thesis.odt", HELD) in paths_and_reasons(a.sync().problems)
+        assert gate.names == {"thesis.odt"}
+    unreadable.clear()
+    assert not a.sync().problems
+    assert gate.names == {"final.odt"}
+
+
 def report_unreadable_box(who: Person) -> None:
     (who.path / "box").mkdir()
     assert paths_and_reasons(who.sync().problems) == [("box", ProblemReason.UNREADABLE)]

@@ -57,6 +57,10 @@ class CommitBatch(msgspec.Struct):
         """How many changes the commit has."""
         return len(self.deletes) + len(self.uploads)
 
+    def paths_with_content(self) -> set[str]:
+        """Return the uploads except directories, which are created without their contents."""
+        return {upload.path for upload in self.uploads if not upload.fingerprint.is_folder}
+
     def find_delete(self, path: str) -> DeleteRemote | None:
         """Return the deletion of a path, if it has one."""
         return next((delete for delete in self.deletes if delete.path == path), None)

@@ -377,7 +377,9 @@ class _Push:
                 self._context.request_sizer.record_request(size, began)
                 self._context.stats.bytes_sent += size
                 self._update_cursor(reply)
-                self._context.deletion_order.sent_or_excluded.update(paths)
+                self._context.deletion_order.sent_or_excluded.update(
+                    paths_of(batch.deletes), batch.paths_with_content()
+                )
                 await self._wait_until_recorded()
                 self._expectations.update(reply)
                 if stated:
@@ -464,7 +466,7 @@ class _Push:
             return batch
         order = self._context.deletion_order
         order.sent_or_excluded.update(self._large.unchanged)
-        waiting = order.postpone_among(paths_of(batch.deletes), paths_of(batch.uploads))
+        waiting = order.postpone_among(paths_of(batch.deletes), batch.paths_with_content())
         self._non_empty_folders |= ancestor_folders(waiting)
         return self._without_non_empty_folders(batch.without(*waiting))
 
