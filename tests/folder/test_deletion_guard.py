@@ -556,8 +556,11 @@ def test_the_rest_stays_held_while_files_are_put_back(a: Person) -> None:
     a.sync()
     a.delete("photos")
     sync_expecting_hold(a)
-    a.create_files(*PHOTOS[:25])
-    assert sync_expecting_hold(a) == {Side.REMOTE: 5}
+    for back, reason in ((5, "over the limit of 50%"), (25, "An earlier hold")):
+        a.create_files(*PHOTOS[:back])
+        with pytest.raises(MassDeletionError, match=f"{30 - back} of 30 files.*{reason}"):
+            a.sync()
+    assert held_counts(a) == {Side.REMOTE: 5}
 
 
 def test_a_few_deletions_do_not_stay_held_once_the_rest_is_confirmed(a: Person, b: Person) -> None:

@@ -507,12 +507,17 @@ class DeletionGuard:
                 before_ms=max(0, min(times) - 1),
                 earlier=len(burst),
             )
+        total = state.total or hold.total or await blocking.run(self._ledger.count_files)
+        is_allowed = self._options.max_delete.allows(
+            len(held) + hold.earlier, total + hold.earlier
+        )
         return replace(
             hold,
             count=len(held),
+            is_within_limit=is_allowed and state.decision.exceeded_since is None,
             empties_share=hold.empties_share or bool(state.over_share_limit),
             is_one_owner=hold.is_one_owner or state.decision.is_one_owner,
-            total=state.total or hold.total or await blocking.run(self._ledger.count_files),
+            total=total,
             limit=str(self._options.max_delete),
             directory=posixpath.commonpath(
                 [hold.directory, *{*map(local.parent, held + earlier)}]

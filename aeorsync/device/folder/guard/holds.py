@@ -194,15 +194,17 @@ def format_summary(hold: Hold) -> str:
             " sync state. That may be outdated, so they are kept on the server."
         )
     earlier = f", in addition to {hold.earlier} earlier" if hold.earlier else ""
-    extent = f"over the limit of {hold.limit}"
+    reason = f"That is over the limit of {hold.limit}"
     if hold.empties_share:
-        extent = "most of a shared folder"
+        reason = "That is most of a shared folder"
     elif hold.is_one_owner:
-        extent += " for the files of one owner"
+        reason += " for the files of one owner"
+    elif hold.is_within_limit:
+        reason = "An earlier hold still waits for your decision"
     deleted_on = SIDE_PHRASES[_OPPOSITE_SIDE[hold.side]]
     return (
         f"{hold.count} of {hold.total} files were deleted {deleted_on}{earlier}."
-        f" That is {extent}, so they are kept {SIDE_PHRASES[hold.side]}."
+        f" {reason}, so they are kept {SIDE_PHRASES[hold.side]}."
     )
 
 

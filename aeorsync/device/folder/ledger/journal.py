@@ -337,6 +337,7 @@ class Hold(msgspec.Struct, frozen=True, kw_only=True):
         is_one_owner: Whether they exceed the limit only among the files of one owner.
         is_uncertain: Whether they are held at any limit, because only an outdated record shows
             them (`guard.unsent_deletions`).
+        is_within_limit: Whether they are too few to exceed the limit, and only continue a hold.
     """
 
     side: Side
@@ -350,6 +351,7 @@ class Hold(msgspec.Struct, frozen=True, kw_only=True):
     empties_share: bool = False
     is_one_owner: bool = False
     is_uncertain: bool = False
+    is_within_limit: bool = False
 
 
 class PastVersion(msgspec.Struct, frozen=True, array_like=True):
