@@ -196,7 +196,8 @@ def test_deleting_a_conflict_copy_waits_until_the_remaining_side_is_repaired(
     (copy,) = ada.path.glob("plan (conflict*")
     copy.unlink()
     for person in (ada, ada, bo):
-        person.sync()
+        outcome = person.sync()
+        assert bool(outcome.problems) == bool(node.get("/sync/conflicts")["items"])
     assert unreadable_files(node) == []
     assert node.get("/sync/conflicts")["items"] == []
     assert [one.read_bytes() for one in bo.path.glob("plan*")] == [kept]

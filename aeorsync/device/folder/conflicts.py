@@ -374,6 +374,10 @@ async def push_copy_edits(
             context.retry_later(edit.change.path)
         except _REJECTION_ERRORS as error:
             report_rejected(context, edit.change.path, error)
+        else:
+            earlier = context.stats.problems.get(edit.change.path)
+            if earlier is not None and earlier.why is ProblemReason.REFUSED:
+                del context.stats.problems[earlier.path]  # a repair has removed the cause
 
 
 async def _push_copy_deletion(context: PassContext, edit: ConflictCopyEdit) -> None:
