@@ -26,7 +26,7 @@ from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.local_checks.last_synced import write_last_synced
 from aeorsync.device.folder.model.events import Noted, Outcome, ProblemReason, Side
 from aeorsync.device.folder.model.local import Fingerprint, SyncedState
-from aeorsync.device.folder.model.options import Options
+from aeorsync.device.folder.model.options import Options, RestorePass, RestoreStep
 from aeorsync.device.folder.model.remote import RemoteScope
 from aeorsync.device.folder.observe import forgeries
 from aeorsync.device.folder.plan import leftover_answers
@@ -485,10 +485,11 @@ def carry_back(who: Person) -> Callable[[], object]:
 
 
 @pytest.mark.parametrize("options", [DEFAULT, NO_DELETE_LIMIT])
-@pytest.mark.parametrize("loss", ["forget", "carried disk"])
+@pytest.mark.parametrize("loss", ["forget", "carried disk", "no ledger"])
 def test_an_unsent_deletion_is_held_when_its_record_is_outdated(a, b, loss, options) -> None:
     create_and_sync(a, b, "keep", "d/gone", "edited", "renamed")
-    lose_record = carry_back(b) if loss == "carried disk" else lambda: forget(b)
+    drop = forget if loss == "forget" else delete_ledger
+    lose_record = carry_back(b) if loss == "carried disk" else lambda: drop(b)
     b.delete("d", "edited")
     b.move("renamed", "moved")
     a.write("edited", "by a")
@@ -516,6 +517,46 @@ def test_files_that_are_deleted_after_forget_are_downloaded(a: Person, b: Person
     assert b.names == ["freed", "keep"]
 
 
+@pytest.mark.parametrize("left", [[], ["copied"]])
+def test_a_partial_copy_without_a_ledger_deletes_nothing_and_can_be_refilled(a, b, left) -> None:
+    paths = ["copied", "d/lacking", "lacking"]
+    create_and_sync(a, b, *paths)
+    b.delete(*{"copied", "d", "lacking"}.difference(left))
+    for _ in range(2):
+        delete_ledger(b)
+        with pytest.raises(MassDeletionError) as held:
+            b.sync(NO_DELETE_LIMIT)
+        assert held.value.paths == {*paths}.difference(left)
+    restore = RestorePass(RestoreStep.REFILL)
+    with Ledger(b.ledger) as ledger:
+        holds.forget_held(ledger, restore)
+    b.sync(Options(restore=restore))
+    sync(b, a)
+    assert sorted(a.texts) == sorted(b.texts) == paths
+
+
+@pytest.mark.parametrize("options", [PUSH, PULL, Options(delete_remote=False)])
+def test_a_one_way_script_without_a_ledger_is_not_asked_about_missing_files(a, options) -> None:
+    a.create_files("keep", "rotated")
+    a.sync()
+    a.delete("rotated")
+    delete_ledger(a)
+    assert a.sync(options).deleted_remote == 0
+
+
+def test_files_that_the_lost_ledger_had_excluded_are_not_held(a: Person, b: Person) -> None:
+    create_and_sync(a, b, "keep", "films/old")
+    elsewhere = (b.path / "films").rename(b.path.with_name("larger disk"))
+    (b.path / "films").symlink_to(elsewhere)
+    a.create_files("films/new")
+    b.create_files("own")
+    sync(a, b)
+    (b.path / "films").unlink()
+    delete_ledger(b)
+    b.sync()
+    assert sorted(b.texts) == ["films/new", "films/old", "keep", "own"]
+
+
 def test_a_download_only_folder_gets_its_missing_files_after_forget(a: Person, b: Person) -> None:
     create_and_sync(a, b, "keep", "gone")
     b.delete("gone")
@@ -535,8 +576,9 @@ def test_a_file_that_was_put_back_on_a_carried_disk_is_not_deleted(a: Person, b:
     assert withheld(b.sync()) == ["contract"]
 
 
+@pytest.mark.parametrize("is_new", [False, True])
 @pytest.mark.parametrize("kind", ["plain", "limited key", "private"])
-def test_a_carried_disk_shows_which_files_the_other_computer_had(a, b, diary, kind: str) -> None:
+def test_a_carried_disk_shows_what_the_other_computer_had(a, b, diary, kind, is_new) -> None:
     if kind == "limited key":
         rules = [{f"{b.remote}/**": "crudlify"}, {b.remote: "crudlify"}]
         b.token = b.root_request("POST", "/auth/keys", json={"rules": rules}).json()["key"]
@@ -556,6 +598,8 @@ def test_a_carried_disk_shows_which_files_the_other_computer_had(a, b, diary, ki
         a.write(path, "by a")
     a.sync()
     carry()
+    if is_new:
+        delete_ledger(b)
     with pytest.raises(MassDeletionError) as held:
         b.sync()
     assert held.value.paths == {"d/gone", "own", "updated"}

@@ -17,12 +17,7 @@ from tools.product.world import World
 def forget(world: World, laptop: Laptop) -> None:
     if laptop.is_paused:
         return
-    disk = laptop.tree().tree
-    missing = {version for version in laptop.removed if version[1] not in disk}
-    vacated = [(source, None) for source, _ in laptop.pending]
     _start_afresh(world, laptop, lambda: laptop.account.require("sync", "forget", laptop.root))
-    if missing:  # the command leaves a list of the unsent deletions
-        laptop.removed, laptop.pending, laptop.synced_at = missing, vacated, -1
 
 
 def lose_ledger(world: World, laptop: Laptop) -> None:
@@ -32,11 +27,15 @@ def lose_ledger(world: World, laptop: Laptop) -> None:
 def _start_afresh(world: World, laptop: Laptop, drop_records: Callable[[], object]) -> None:
     if laptop.record() is None:
         return
+    disk = laptop.tree()
+    missing = {version for version in laptop.removed if version[1] not in disk.tree}
+    vacated = [(source, None) for source, _ in laptop.pending]
     with laptop.stopped():
         drop_records()
-    # What the owner has deleted, renamed or replaced since the last sync now looks like a file
-    # that has not been downloaded yet.
+    # The client cannot tell what the owner has renamed or replaced since the last sync.
     laptop.removed, laptop.pending, laptop.chmods, laptop.released = set(), [], {}, None
+    if missing:  # the folder may still show these deletions, and the client then asks
+        laptop.removed, laptop.pending, laptop.synced_at = missing, vacated, -1
     laptop.is_afresh = True
     world.model.modes.clear()
     disk = laptop.tree()

@@ -29,6 +29,7 @@ from aeorsync.device.folder.disk import identity, names
 from aeorsync.device.folder.disk.generation import Generation
 from aeorsync.device.folder.disk.root import DiskClock, SafeRoot
 from aeorsync.device.folder.guard.holds import MassDeletionError
+from aeorsync.device.folder.guard.unsent_deletions import has_left_out_paths
 from aeorsync.device.folder.ledger.backlog import Backlog
 from aeorsync.device.folder.ledger.journal import Release
 from aeorsync.device.folder.ledger.ledger import Ledger
@@ -661,7 +662,8 @@ class FolderSync:
                     self._pair.save_bases.close()
                 self._pair.backlog.clear()
                 with suppress(AeorError, OSError):  # the disk may be gone
-                    self._pair.generation.leave_cursor(self._pair.scope)
+                    if self._pair.mount is None and not has_left_out_paths(self._pair.ledger):
+                        self._pair.generation.leave_cursor(self._pair.scope)
                 if self._full_pass_ms:
                     with suppress(AeorError):  # with an older time, a fresh start deletes less
                         self._pair.ledger.journal.last_full_pass_ms = self._full_pass_ms

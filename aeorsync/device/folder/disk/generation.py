@@ -14,7 +14,8 @@ Each generation is keyed by cluster and remote path, so a folder that is synced 
 has two. If the disk cannot store the generation, a rollback cannot be detected.
 
 A client that closes a completely synced folder appends its cursor to the generation. That tells
-the next computer which of the missing files have been on the disk (`guard.unsent_deletions`).
+an older or new ledger which of the missing files have been on the disk (`guard.unsent_deletions`).
+``sync forget`` removes the cursor, so that the user can then delete files to free space.
 """
 
 from collections.abc import Iterator
@@ -119,13 +120,22 @@ class Generation:
                 journal.generation = self._write_next(scope, self._patterns_marker() + cursor)
 
     def read_left_cursor(self, scope: RemoteScope) -> str:
-        """Return the cursor that a newer ledger with the same patterns has left, or ""."""
-        if self.compare(scope) is not RelativeAge.LEDGER_OLDER:
+        """Return the cursor that another ledger with the same patterns has left since, or ""."""
+        key, known = self._read_ledger(scope)
+        if not key or (known and self.compare(scope) is not RelativeAge.LEDGER_OLDER):
             return ""
-        top, (key, _) = self._root.borrow_top(), self._read_ledger(scope)
+        top = self._root.borrow_top()
         found = _read_file(top, key) or _read_attribute(top, key)
         cursor = found.partition(self._patterns_marker())[2]
         return cursor if _CURSOR.fullmatch(cursor) else ""
+
+    def remove_cursor(self, scope: RemoteScope) -> None:
+        """Give the folder a generation without a cursor. Every ledger is then older than it."""
+        top, (key, _) = self._root.borrow_top(), self._read_ledger(scope)
+        in_file = _read_file(top, key)
+        found = in_file or _read_attribute(top, key)
+        if found.count("-") > 1:
+            _write(top, key, f"{_number(found) + 1}-{self._token}", has_file=bool(in_file))
 
     def _patterns_marker(self) -> str:
         return f"-{short_hash(self._ledger.journal.patterns_digest or '', 8)}-"

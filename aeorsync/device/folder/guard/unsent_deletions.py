@@ -8,7 +8,8 @@ was not sent yet. These records still tell which paths were synced and are missi
     `Journal.missing`            the ledger is older than the disk  because another computer has
                                                                       deselected it
     the cursor in the folder's   another computer has synced the    because an ignore file has left
-      generation                   disk                               it out until now
+      generation                   disk, or the ledger is lost        it out until now, or because
+                                                                      this is a partial copy
     `local_checks.last_synced`   the user runs ``sync forget``      because of an accident
     `download.install_log`       a download is about to get its     because its temporary file was
                                    name, until it is recorded         deleted
@@ -28,16 +29,24 @@ from aeorsync.core.versions import Kind
 from aeorsync.device.folder.context import PassContext
 from aeorsync.device.folder.disk.generation import Generation
 from aeorsync.device.folder.ledger.journal import Hold, Release
+from aeorsync.device.folder.ledger.ledger import Ledger
 from aeorsync.device.folder.model import local, remote
 from aeorsync.device.folder.model.events import Side
 from aeorsync.device.folder.model.local import FOLDER_FINGERPRINT, Fingerprint, SyncedState
 from aeorsync.device.folder.model.remote import RemoteState
 from aeorsync.device.folder.scan.ignore import Ignore, PathFilter
+from aeorsync.device.folder.scan.scan import PRIVATE_EXCLUSION
 from aeorsync.runtime import blocking
 
 
+def has_left_out_paths(ledger: Ledger) -> bool:
+    """Whether only this ledger knows why the disk lacks some paths. A cursor would hide that."""
+    reasons = set(ledger.journal.exclusions.all().values())
+    return bool(ledger.journal.deselected or reasons - {PRIVATE_EXCLUSION})
+
+
 async def note_missing_from_disk(context: PassContext, generation: Generation) -> None:
-    """Add the paths to `Journal.missing` that are unchanged since another computer had them."""
+    """Add the paths to `Journal.missing` that are unchanged since another ledger had them."""
     cursor = await blocking.run(generation.read_left_cursor, context.scope)
     if not cursor:
         return
@@ -47,6 +56,8 @@ async def note_missing_from_disk(context: PassContext, generation: Generation) -
             return
         changed.update(remote.read_page(page, context.scope))
     await blocking.run(_note_missing_except, context, changed)
+    if not generation.is_rolled_back:  # a new ledger must not read the cursor again
+        await blocking.run(generation.increment, context.scope)
 
 
 def _note_missing_except(context: PassContext, changed: Container[str]) -> None:
@@ -73,6 +84,7 @@ def hold_missing(
     synced = {path: _synced_state(states[path]) for path in states if local.is_within(path, tops)}
     with ledger.transaction():
         ledger.record_synced(sorted(synced.items()))
+        ledger.clear_pending(synced)
         journal.missing.clear()
         if files:
             journal.held.update(dict.fromkeys(files, Release.WAITING))

@@ -20,6 +20,7 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.device.folder.disk import identity, temp_names
+from aeorsync.device.folder.disk.generation import Generation
 from aeorsync.device.folder.disk.root import SafeRoot
 from aeorsync.device.folder.ledger import deselected
 from aeorsync.device.folder.ledger.ledger import Ledger
@@ -56,6 +57,8 @@ def write_last_synced(
 ) -> None:
     """Store the file in a folder, if it has anything to list. ``key`` is that of a private one.
 
+    It replaces the cursor in the folder's generation, which would also count later deletions.
+
     Raises:
         RootGoneError: The folder is missing, or is not the ledger's folder.
     """
@@ -63,14 +66,14 @@ def write_last_synced(
         states = {} if key is None else _read_private_states(ledger, key, scope)
         for path, content in _find_missing(root, ledger).items():
             states[path] = replace(states.get(path) or LastSynced(content), is_missing=True)
-        if not states:
-            return
-        remove_last_synced(folder)
-        with os.fdopen(files.create(folder / FILE, private=True), "wb") as file:
-            file.write(msgspec.msgpack.encode((scope.prefix, states)))
-            file.flush()
-            files.sync_file_and_metadata(file.fileno())
-        files.hide(folder / FILE)
+        if states:
+            remove_last_synced(folder)
+            with os.fdopen(files.create(folder / FILE, private=True), "wb") as file:
+                file.write(msgspec.msgpack.encode((scope.prefix, states)))
+                file.flush()
+                files.sync_file_and_metadata(file.fileno())
+            files.hide(folder / FILE)
+        Generation(root, ledger).remove_cursor(scope)
 
 
 def _read_private_states(

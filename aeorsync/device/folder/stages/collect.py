@@ -125,7 +125,7 @@ class ChangeCollector:
             scanned = await blocking.run(self._adopt_remote_names, scanned)
         if self._pair.private is None:
             await exclusions.require_not_made_private(self._context)
-        if self._pair.generation.is_rolled_back:
+        if self._pair.generation.is_rolled_back or self._may_undo_deletions():
             await unsent_deletions.note_missing_from_disk(self._context, self._pair.generation)
         changes = await blocking.run(self._finish, scanned, report)
         # A later stage scans again only if it needs all changes.
@@ -142,6 +142,12 @@ class ChangeCollector:
     async def read_remote(self) -> RemoteReport:
         """Store the server's latest changes in the ledger."""
         return await self._new_reader({}).run(())
+
+    def _may_undo_deletions(self) -> bool:
+        """Whether this pass would download the missing files if its ledger is new."""
+        is_full = self._scan_scope.paths is None and self._scan_scope.remote
+        is_two_way = self._options.direction is Direction.BOTH and self._pair.sends_deletions
+        return is_full and is_two_way and self._pair.mount is None
 
     def _finish(self, scanned: LocalScan, report: RemoteReport) -> Changes | None:
         if self._selection_changed(scanned, report) or self._may_miss_renames(scanned.changes):
