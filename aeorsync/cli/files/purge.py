@@ -78,9 +78,9 @@ _MOVED_LOSS_NOTICE: Final = (
     "These were moved from here, and lose their history and trash from before the move: {}"
 )
 _ACKNOWLEDGEMENT_ADVICE: Final = (
-    "That takes a few hours. If it takes longer, bring these nodes online or remove them. A node "
-    "must sync with --direction both; to keep it from sending files, start it with "
-    "--replica-only. A filter that hides files with limited copies can also hold this up."
+    "That takes a few hours. If it takes longer, bring these nodes online, upgrade them or remove "
+    "them. A node must sync with --direction both; to keep it from sending files, start it "
+    "with --replica-only. A filter that hides files with limited copies can also hold this up."
 )
 _PRIVATE_KEPT_NOTICE: Final = "The private folder itself is kept. To purge it: {}"
 _DELETED_PRIVATE_NOTICE: Final = "A private folder that was at this path is kept. To purge it: {}"

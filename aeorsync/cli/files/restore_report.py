@@ -20,6 +20,7 @@ from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.config.values import CommandError
 from aeorsync.core.dicts import group_pairs, without_keys
 from aeorsync.core.plurals import format_count, format_size, join_first
+from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.redact import escape_unprintable
 
@@ -181,12 +182,18 @@ def preview_lines(where: ServerPath, moment: int, plan: RestoreResult) -> Iterab
         )
 
 
-def explain_damaged_undo(where: ServerPath, damaged: Collection[HeldCopy]) -> str:
+def explain_damaged_undo(where: ServerPath, replaced: Collection[HeldCopy]) -> str:
     """Introduce the undo command if replaced versions are still damaged after a folder's sync."""
-    if damaged:
+    if not replaced:
+        return ""
+    try:
         damaged = run_on_paths(
-            [where], lambda client: client.find_damaged_versions(damaged), PrivateCheck.MARKER
+            [where], lambda client: client.find_damaged_versions(replaced), PrivateCheck.MARKER
         )
+    except NotFoundError:  # a node of 0.6.0 does not know
+        return ""
+    except AeorError:  # the restore itself has succeeded
+        return "what was replaced could not be checked for damage; to undo the restore"
     if not damaged:
         return ""
     paths = sorted({one.path for one in damaged})

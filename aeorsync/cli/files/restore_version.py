@@ -41,7 +41,7 @@ def restore_version(
         known = run_with_client(where.node, lambda client: client.snapshots())
         snapshot = latest_pre_restore_snapshot([one.name for one in known])
 
-    async def restore(client: BaseClient) -> tuple[RestoreResult, bool, set[HeldCopy]]:
+    async def restore(client: BaseClient) -> tuple[RestoreResult, bool]:
         async def is_readable() -> bool:
             with suppress(NotFoundError):
                 await client.stat(where.path, snapshot=snapshot, version=version)
@@ -51,7 +51,7 @@ def restore_version(
         existed = await client.exists(where.path)
         async with explain_refusal(f"restore {where.path}", is_readable):
             done = await client.restore(where.path, snapshot=snapshot, version=version)
-        return done, existed, await _find_damaged(client, where.path, done)
+        return done, existed
 
     async def prepare_upload(client: BaseClient) -> list[str]:
         # A mistyped name must not upload anything.
@@ -64,7 +64,7 @@ def restore_version(
         unversioned = run_on_paths([where], prepare_upload, PrivateCheck.MARKER)
     with target.locked():
         target.upload_local_changes(unversioned)
-        done, existed, damaged = run_on_paths([where], restore, PrivateCheck.MARKER)
+        done, existed = run_on_paths([where], restore, PrivateCheck.MARKER)
         failures = RestoreFailures(
             dict.fromkeys(done.unknown, _ONE_SIDE_REASON), private=done.private
         )
@@ -77,7 +77,8 @@ def restore_version(
         local_fields = {"changed_here": target.local_change_count}
         print_json({"path": where.path, **fields, **private, **local_fields, **failures.as_json()})
     else:
-        if undo and (intro := explain_damaged_undo(where, damaged)):
+        replaced = [HeldCopy(where.path, one.version) for one in done.kept]
+        if undo and (intro := explain_damaged_undo(where, replaced)):
             undo = _undo_lines(where, done, intro)
         print_lines(_format_summary(target, done, failures), *failures.lines(), *undo)
         source = ("--snapshot", snapshot) if snapshot else ("--version", version or "")
@@ -121,12 +122,6 @@ def _format_summary(target: RestoreTarget, done: RestoreResult, failures: Restor
         done.auto_snapshot and f"; the previous state is saved as snapshot {done.auto_snapshot}"
     )
     return Text(f"{name} {state}{kept_as or ''}")
-
-
-async def _find_damaged(client: BaseClient, path: str, done: RestoreResult) -> set[HeldCopy]:
-    with suppress(NotFoundError):  # a node of 0.6.0 does not know
-        return await client.find_damaged_versions(HeldCopy(path, one.version) for one in done.kept)
-    return set()
 
 
 def _undo_lines(where: ServerPath, done: RestoreResult, intro: str = _KEPT_INTRO) -> list[Text]:

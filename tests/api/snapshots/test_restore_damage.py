@@ -94,6 +94,20 @@ def test_a_restore_to_a_time_skips_only_the_damaged_file(
     assert call.read("/d/photo") == GOOD
 
 
+def test_a_skipped_file_is_not_reported_as_replaced(start: Start, tmp_path: Path) -> None:
+    call, old, newer = start(tmp_path / "node"), seeded_bytes(300_000), seeded_bytes(20_000)[::-1]
+    put(call, "/d/photo", old)
+    put(call, "/d/note", b"old")
+    then = advance_clock(call, 10)
+    advance_clock(call, 10)
+    put(call, "/d/photo", newer)
+    put(call, "/d/note", b"new")
+    for content in (old, newer):
+        rot(tmp_path / "node", content)
+    reply = call.json("POST", "/versions/restore/d", json={"at": then})
+    assert (reply["unknown"], reply.get("damaged")) == (["/d/photo"], None)
+
+
 def test_damage_in_an_unchanged_file_does_not_block_a_snapshot(
     start: Start, tmp_path: Path
 ) -> None:

@@ -12,7 +12,9 @@ import pytest
 from aeorsync import Client
 from aeorsync.cli.files import restore
 from aeorsync.client.base import BaseClient
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.config.settings import Exit
+from aeorsync.errors import UnavailableError
 from tests.support.commands.in_process import Call
 from tests.support.commands.laptops import checkpoint_time
 from tests.support.nodes.processes import NodeProcess
@@ -259,6 +261,22 @@ def test_a_restore_says_that_the_replaced_version_is_damaged(
     assert client.read(path) == b"good"
     assert "the replaced version is damaged" in done.out
     assert "is kept" not in done.out
+
+
+def test_a_restore_prints_its_undo_command_even_if_it_cannot_ask_about_damage(
+    aeorsync, client, top, monkeypatch
+):
+    async def fail(*_):
+        raise UnavailableError("the connection broke")
+
+    path = f"{top}/a.txt"
+    old = client.stat(path).version
+    client.put(path, b"newer")
+    newer = client.stat(path).version
+    monkeypatch.setattr(SyncCalls, "find_damaged_versions", fail)
+    done = aeorsync("restore", path, "--version", old)
+    assert f"--version {newer}" in done.out
+    assert "could not be checked" in done.out
 
 
 def test_the_restore_of_a_folder_names_the_damaged_versions_that_it_replaces(

@@ -13,9 +13,10 @@ in the ledger therefore has a lower generation.
 Each generation is keyed by cluster and remote path, so a folder that is synced with two servers
 has two. If the disk cannot store the generation, a rollback cannot be detected.
 
-A client that closes a completely synced folder appends its cursor to the generation. That tells
-an older or new ledger which of the missing files have been on the disk (`guard.unsent_deletions`).
-``sync forget`` removes the cursor, so that the user can then delete files to free space.
+A generation is ``NUMBER-TOKEN``. A client that closes a completely synced folder appends
+``-PATTERNS-CURSOR``. That tells an older or new ledger which of the missing files have been on the
+disk (`guard.unsent_deletions`). ``sync forget`` removes the cursor, so that the user can then
+delete files to free space.
 """
 
 from collections.abc import Iterator
@@ -120,7 +121,7 @@ class Generation:
                 journal.generation = self._write_next(scope, self._patterns_marker() + cursor)
 
     def read_left_cursor(self, scope: RemoteScope) -> str:
-        """Return the cursor that another ledger with the same patterns has left since, or ""."""
+        """Return the cursor of a later client with the same patterns, or an empty string."""
         key, known = self._read_ledger(scope)
         if not key or (known and self.compare(scope) is not RelativeAge.LEDGER_OLDER):
             return ""

@@ -13,7 +13,7 @@ the *source* of each rename, which is usually a staged file:
 That deletion is held, because the user may instead have deleted the source.
 
 The sources of a small batch are not flushed, because that would slow down every small change. A
-power failure can remove them, so their record is not flushed either, and counts only until a boot.
+power failure can remove them, so their record is not flushed either, and is ignored after a boot.
 """
 
 from collections.abc import Container, Iterator, Sequence

@@ -243,7 +243,6 @@ async def restore_subtree_at_time(
     files = [was.content for one in found for was in one.versions if was.is_file]
     is_checked = check_content or not is_dry_run
     absent = frozenset(await find_unreadable_contents(call, files) if is_checked else ())
-    damaged = await _find_damaged_replaced(call, found) if is_checked else {}
     is_all_missing = bool(absent) and absent.issuperset(files)
 
     def plan() -> tuple[list[PathDifference], list[PathDifference]]:
@@ -253,6 +252,7 @@ async def restore_subtree_at_time(
             )
 
     possible, blocked = await call.run_queued(plan) if is_checked else ([], [])
+    damaged = await _find_damaged_replaced(call, possible) if is_checked else {}
     build_reply = partial(
         _point_in_time_reply, path, when_ms, private, {one.path for one in blocked}
     )

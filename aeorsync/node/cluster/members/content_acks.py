@@ -6,7 +6,7 @@ that have it also publish that they want it acknowledged.
 
 A member acknowledges a change only if it can no longer list the file as it was before. Either it
 has the change (`storage.maintenance.offered`), or all its sources have it and each file that it
-lists passes from one of them.
+lists passes the filters of at least one source.
 
 A member with a filter can also have a snapshot or copy that refers to the content, and that the
 others never receive. It acknowledges no further offers until that is gone, or until it has the
@@ -81,7 +81,8 @@ class ContentAcknowledgement:
             already_requested = _merge_wanted(acks, members.current_ids())
             self.to_request = self._find_versions_to_request(view, already_requested)
             self.offered = self._add_hidden_versions(view, received, sources)
-            if self._has_hidden_names(view, connections):
+            if self._may_need_unannounced_content(view, connections):
+                # Do not advance beyond the published acknowledgement.
                 published = acks[self._node].offered if self._node in acks else ()
                 self.offered = common_knowledge(dict(published), self.offered)
         own = acks.get(self._node) or Ack(self._node, 0, ())
@@ -149,7 +150,9 @@ class ContentAcknowledgement:
             if path_in_purge(key) is not None:
                 yield from (version.dot for version in decode_entry(data).versions)
 
-    def _has_hidden_names(self, view: View, connections: Sequence[PeerConnectionRecord]) -> bool:
+    def _may_need_unannounced_content(
+        self, view: View, connections: Sequence[PeerConnectionRecord]
+    ) -> bool:
         """Whether this node may need content that the nodes which have it do not know it needs."""
         placement = self._placement
         is_limited_node = self._node in placement.nodes  # any other node stores everything

@@ -1,9 +1,9 @@
 """Stores which versions each peer has offered, if a folder limits its copies.
 
 A cycle with a filter passes on no knowledge (`core.replication.knowledge`). A node therefore also
-*offers* a vector that is knowledge for the folders with limited copies: it has every change to
-them that the vector covers. That suffices to free content (`storage.maintenance.awaited_history`),
-not to drop tombstones.
+*offers* a version vector that is complete only for the folders with limited copies: the node has
+every change to them that the vector covers. That suffices to free content
+(`storage.maintenance.awaited_history`), not to drop tombstones.
 
 After a complete cycle, the receiver has each offered version unless a filter hid it. It passes the
 offer on only if no filter could hide any part of those folders.
