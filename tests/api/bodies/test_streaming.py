@@ -150,7 +150,9 @@ def test_diff_repairs_a_damaged_chunk_list_from_a_peer(
         return bool(repository.verify_and_store_chunks([piece]).created)
 
     monkeypatch.setattr(helper, "fetch_chunks", bring)
-    assert call.json("POST", "/sync/diff", json={}) == whole
+    repaired = call.json("POST", "/sync/diff", json={})
+    repaired.pop("may_need_copies", None)  # the node has just seen a loss
+    assert repaired == whole
     assert helper.asked == [{piece.id}]
 
 
