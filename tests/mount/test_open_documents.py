@@ -132,3 +132,14 @@ def test_appending_after_someone_removed_lines_causes_no_conflict(place):
     with (place.mount.path / "list").open("ab") as file:
         file.write(b"draft\n")
     assert stored_versions(place, "list") == {OURS}
+
+
+def test_a_read_of_a_download_still_counts_after_the_mount_was_killed(place):
+    name = "read-before-a-kill"
+    for data in (DRAFT, THEIRS):
+        receive(place, name, data)
+        assert (place.mount.path / name).read_bytes() == data
+    await_idle(place.mount)
+    place.mount.kill()
+    place.mount.start()
+    assert versions_after_save(place, name) == {OURS}

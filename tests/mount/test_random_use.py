@@ -98,6 +98,7 @@ def fill_from_server(place: Place, model: Path, source: random.Random) -> None:
     # A save without reopening the file would rightly be a conflict.
     for path in ("marker", *replaced):
         assert (place.mount.path / path).read_bytes() == (model / path).read_bytes()
+    place.mount.await_in_sync()  # so that a kill does not make it forget those reads
 
 
 @pytest.mark.parametrize("seed", SEEDS)

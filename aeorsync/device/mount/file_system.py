@@ -391,8 +391,9 @@ class MountedFolder:
             version = handle.online.mtime_ns, handle.online.fingerprint.size
         else:
             return
-        if (path := handle.node.find_path()) is not None:
-            self._on_demand.reads.record_read(path, version, handle.pid, self._clock.now_ns())
+        reads, path = self._on_demand.reads, handle.node.find_path()
+        if path is not None and reads.record_read(path, version, handle.pid, self._clock.now_ns()):
+            self._report(FileChange.CHANGED, handle.node)  # a pass then stores that it was read
 
     def _record_writer(
         self, handle: OpenHandle, descriptor: int, offset: int | None = None

@@ -85,13 +85,16 @@ class MountReads:
                 started_ns = min(started_ns, earlier.started_ns)
             self._writers[inode] = _Writer(now_ns, started_ns, is_git)
 
-    def record_read(self, path: str, version: FileVersion, pid: int, now_ns: int) -> None:
-        """Record that a program reads a version of a file."""
+    def record_read(self, path: str, version: FileVersion, pid: int, now_ns: int) -> bool:
+        """Record that a program reads a version. Return whether that is news about a download."""
         with self._lock:
             jobs = self._running_readers(path) | {fuse.job_of(pid)}
             self._last_reads[path] = _LastRead(now_ns, version, jobs)
-            if path in self._read_versions:
-                self._read_versions[path].add(version)
+            versions = self._read_versions.get(path)
+            if versions is None or version in versions:
+                return False
+            versions.add(version)
+            return True
 
     def record_append(self, path: str, version: FileVersion) -> None:
         """Record that a program appends to a version, which bases its save on that one."""
