@@ -83,8 +83,7 @@ class Generation:
         with self._ledger.lock:
             key, known = self._read_ledger(scope)
             if known and not (self.is_rolled_back or self._is_dry):
-                top = self._root.borrow_top()
-                self._reject_earlier(_read_file(top, key) or _read_attribute(top, key), known)
+                self._reject_earlier(self._read_folder(key), known)
 
     @contextmanager
     def recording(self, scope: RemoteScope, *, durable: bool = True) -> Iterator[None]:
@@ -125,9 +124,7 @@ class Generation:
         key, known = self._read_ledger(scope)
         if not key or (known and self.compare(scope) is not RelativeAge.LEDGER_OLDER):
             return ""
-        top = self._root.borrow_top()
-        found = _read_file(top, key) or _read_attribute(top, key)
-        cursor = found.partition(self._patterns_marker())[2]
+        cursor = self._read_folder(key).partition(self._patterns_marker())[2]
         return cursor if _CURSOR.fullmatch(cursor) else ""
 
     def remove_cursor(self, scope: RemoteScope) -> None:
@@ -157,6 +154,10 @@ class Generation:
             journal.generation = f"{key} {found if found in known else known[-1]} {following}"
         is_written = _write(top, key, following, has_file=bool(in_file))
         return f"{key} {following}" if is_written else None
+
+    def _read_folder(self, key: str) -> str:
+        top = self._root.borrow_top()
+        return _read_file(top, key) or _read_attribute(top, key)
 
     def _read_ledger(self, scope: RemoteScope) -> tuple[str, list[str]]:
         """Return the key, which is empty for an unnamed cluster, and the accepted generations."""
